@@ -141,6 +141,9 @@ type breakerTable struct {
 
 func newBreakerTable() breakerTable { return breakerTable{byStored: map[uniqueKey]*breaker{}} }
 
+// footprint estimates the memory of all breakers.
+func (t *breakerTable) footprint() int { return t.bytes }
+
 // of returns the record of a task's breaker, or nil if there is none.
 func (t *breakerTable) of(m *Machine, rec *record) *breaker {
 	if len(t.due) == 0 {
@@ -349,3 +352,6 @@ func (q *queue) openBreakerOf(target HoldTarget) *breaker {
 	}
 	return q.breakers.open.get(target.Name)
 }
+
+// footprint estimates the memory of a breaker in bytes.
+func (b *breaker) footprint() int { return breakerFootprint + len(b.name) + len(b.lastError) }

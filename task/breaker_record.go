@@ -1,6 +1,9 @@
 package task
 
-import "maps"
+import (
+	"maps"
+	"slices"
+)
 
 // This file stores and checks breakers (breaker.go). The state file has one record of KindBreaker
 // for each, under breakerKey:
@@ -10,6 +13,32 @@ import "maps"
 //
 // The queue's setting says whether the name is a kind or a fair key. The values are encoded as in
 // hold_record.go.
+
+// breakerRecords is the row of KindBreaker in recordKinds.
+var breakerRecords = recordKind{
+	keyed: true,
+	load: func(l *Loader, key, value []byte) error {
+		return l.m.breakers.load(l.m, key, value)
+	},
+	encode: func(m *Machine, b []byte, k recordKey) []byte {
+		return m.breakers.appendRecord(b, k.key)
+	},
+	dropQueue: func(m *Machine, q *queue) { m.breakers.closeAll(m, q) },
+	hashes:    func(m *Machine) *hashSum { return &m.breakers.hashes },
+	next:      func(m *Machine) (Time, bool) { return m.breakers.next() },
+	expire:    func(m *Machine) { m.breakers.expire(m) },
+	footprint: func(m *Machine) Footprint {
+		return Footprint{Controls: uint64(m.breakers.bytes)}
+	},
+	rewind: rewinder{
+		phase: rewindKeys,
+		listKeys: func(m *Machine) []uniqueKey {
+			return slices.Collect(maps.Keys(m.breakers.byStored))
+		},
+		correctRecord: func(m *Machine, key uniqueKey) { m.breakers.rewind(m, key) },
+	},
+	checks: []func(*checker){(*checker).breakers},
+}
 
 // breakerKey returns the key of a breaker in the state file. As in HoldTarget.storedKey, it sets a
 // bit that no queue number uses, so that the keys in one phase of a time rewind do not collide.

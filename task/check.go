@@ -101,9 +101,7 @@ func (c *checker) tasks() {
 			resident += int(parent.length)
 		}
 	}
-	for _, value := range m.values {
-		resident += value.length
-	}
+	resident += m.journals.cachedBytes()
 	c.expect("tasks", 0, "the bytes of payloads and of parents' results in memory",
 		int64(m.resident), int64(resident))
 }

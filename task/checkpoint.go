@@ -442,7 +442,7 @@ func (m *Machine) Shed(payloadBudget, n int) bool {
 		if n == 0 {
 			return false
 		}
-		m.evictDormant(dirty.dormant[0])
+		m.journals.evictDormant(m, dirty.dormant[0])
 		dirty.dormant = dirty.dormant[1:]
 	}
 	dirty.dormant = nil
@@ -466,7 +466,7 @@ func (m *Machine) Committed(payloadBudget int) {
 	dirty := &m.dirty
 	m.Shed(payloadBudget, math.MaxInt)
 	m.evictResults(dirty.checkpoint.Records)
-	m.evictValues(dirty.checkpoint.Records, payloadBudget)
+	m.journals.evictValues(m, dirty.checkpoint.Records, payloadBudget)
 
 	dirty.checkpoint = nil
 	m.recent.clearFrozen()

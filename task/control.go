@@ -38,9 +38,6 @@ func (h *ActiveHold) footprint() int {
 	return size
 }
 
-// footprint estimates the memory of a breaker in bytes.
-func (b *breaker) footprint() int { return breakerFootprint + len(b.name) + len(b.lastError) }
-
 // limitedKeyFootprint estimates the memory of a fair key with its own limits, in bytes.
 func limitedKeyFootprint(key string) int { return fairKeyFootprint + keyLimitsFootprint + len(key) }
 

@@ -1,5 +1,10 @@
 package task
 
+import (
+	"maps"
+	"slices"
+)
+
 // This file encodes holds (hold.go), which keep some of a queue's tasks from being leased. The log
 // has the commands that place and lift them:
 //
@@ -15,6 +20,32 @@ package task
 // and the other numbers are unsigned varints. A string is preceded by its length (wire.go).
 //
 // Released encodings never change; tail.go says where new fields go.
+
+// holdRecords is the row of KindHold in recordKinds.
+var holdRecords = recordKind{
+	keyed: true,
+	load: func(l *Loader, key, value []byte) error {
+		return l.m.holds.load(l.m, key, value)
+	},
+	encode: func(m *Machine, b []byte, k recordKey) []byte {
+		return m.holds.appendRecord(b, k.key)
+	},
+	dropQueue: func(m *Machine, q *queue) { q.dropControls(m) },
+	hashes:    func(m *Machine) *hashSum { return &m.holds.hashes },
+	next:      func(m *Machine) (Time, bool) { return m.holds.next() },
+	expire:    func(m *Machine) { m.holds.expire(m) },
+	footprint: func(m *Machine) Footprint {
+		return Footprint{Controls: uint64(m.controlBytes - m.breakers.footprint())} // includes the key limits
+	},
+	rewind: rewinder{
+		phase: rewindKeys,
+		listKeys: func(m *Machine) []uniqueKey {
+			return slices.Collect(maps.Keys(m.holds.byStored))
+		},
+		correctRecord: func(m *Machine, key uniqueKey) { m.holds.rewind(m, key) },
+	},
+	checks: []func(*checker){(*checker).holds},
+}
 
 // append encodes a target.
 func (t HoldTarget) append(b []byte) []byte {

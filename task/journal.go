@@ -228,7 +228,7 @@ const (
 	entryExternal
 	// entryOmitted: the value did not fit in the journal.
 	entryOmitted
-	// entryReopened: a retry wants this failed step to run again. Machine.undoChildFailure also uses
+	// entryReopened: a retry wants this failed step to run again. durableTask.undoChildFailure also uses
 	// the flag for the entry of a child.
 	entryReopened
 	// entryExtended: a uint32 length and an extension follow the name. The extension depends on the
@@ -499,22 +499,22 @@ func (m *Machine) journalOf(rec *record) journal {
 }
 
 // openJournal returns a task's journal, which it creates if necessary.
-func (m *Machine) openJournal(rec *record) journal {
-	if !rec.hasJournal() {
-		cold := m.coldOf(rec)
+func (d durableTask) openJournal(m *Machine) journal {
+	if !d.rec.hasJournal() {
+		cold := m.coldOf(d.rec)
 		cold.journal = make(journal, journalHeader)
-		m.setCold(rec, cold)
-		rec.flags |= flagJournal
+		m.setCold(d.rec, cold)
+		d.rec.flags |= flagJournal
 	}
-	return m.journalOf(rec)
+	return m.journalOf(d.rec)
 }
 
-// spliceJournal replaces length bytes at an offset of the task's journal, and returns the new
+// splice replaces length bytes at an offset of the task's journal, and returns the new
 // journal.
-func (m *Machine) spliceJournal(
-	rec *record, journal journal, offset, length int, replacement []byte,
+func (d durableTask) splice(
+	m *Machine, journal journal, offset, length int, replacement []byte,
 ) journal {
-	old := m.coldBytes(rec)
+	old := m.coldBytes(d.rec)
 	journalStart := len(old) - len(journal) // the journal is the last of the cold fields
 	at := journalStart + offset
 	size := len(old) + len(replacement) - length
@@ -524,9 +524,9 @@ func (m *Machine) spliceJournal(
 	var frame [binary.MaxVarintLen64]byte
 	prefix := binary.PutUvarint(frame[:], uint64(len(old)))
 	newPrefix := binary.PutUvarint(frame[:], uint64(size))
-	fitsInPlace := newPrefix == prefix && classSize(classOf(prefix+size)) == m.arena.size(rec.cold)
+	fitsInPlace := newPrefix == prefix && classSize(classOf(prefix+size)) == m.arena.size(d.rec.cold)
 	if fitsInPlace {
-		item := m.arena.get(rec.cold, m.arena.size(rec.cold))
+		item := m.arena.get(d.rec.cold, m.arena.size(d.rec.cold))
 		copy(item, frame[:prefix])
 		if len(replacement) != length {
 			copy(item[prefix+at+len(replacement):], old[at+length:])
@@ -537,18 +537,18 @@ func (m *Machine) spliceJournal(
 		spliced = append(spliced, old[:at]...)
 		spliced = append(spliced, replacement...)
 		spliced = append(spliced, old[at+length:]...)
-		m.setColdBytes(rec, spliced)
+		m.setColdBytes(d.rec, spliced)
 	}
 
 	m.dirty.bytes += max(len(replacement)-length, 0)
-	return m.coldBytes(rec)[journalStart:]
+	return m.coldBytes(d.rec)[journalStart:]
 }
 
 // appendEntry adds a pending entry, and returns the journal and the entry's offset.
-func (m *Machine) appendEntry(
-	rec *record, kind EntryKind, name string, started Time, ref uint64, extension []byte,
+func (d durableTask) appendEntry(
+	m *Machine, kind EntryKind, name string, started Time, ref uint64, extension []byte,
 ) (journal, int) {
-	journal := m.openJournal(rec)
+	journal := d.openJournal(m)
 	journal.add(journalLastNumber, 1)
 	journal.add(journalCount, 1)
 
@@ -557,16 +557,16 @@ func (m *Machine) appendEntry(
 		entry = entry.withExtension(extension)
 	}
 	offset := len(journal)
-	return m.spliceJournal(rec, journal, offset, 0, entry), offset
+	return d.splice(m, journal, offset, 0, entry), offset
 }
 
 // setEntry gives the entry at an offset a state and a value. A value beyond the journal's limit is
 // omitted, except a race's.
-func (m *Machine) setEntry(
-	rec *record, journal journal, offset int, state EntryState, ended Time, value []byte,
+func (d durableTask) setEntry(
+	m *Machine, journal journal, offset int, state EntryState, ended Time, value []byte,
 ) journal {
 	old := journal.at(offset)
-	m.dropValue(rec, journal, old)
+	d.dropValue(m, journal, old)
 
 	overLimit := int(journal.get(journalValueBytes))+len(value) > m.bounds.journalValueBytes
 	var storage byte // 0 for an inline value
@@ -577,32 +577,32 @@ func (m *Machine) setEntry(
 		storage = entryOmitted
 	case len(value) > maxInlineValue || len(journal) >= maxInlineJournal:
 		storage = entryExternal
-		m.putValue(valueKey{rec.id, old.origin()}, value)
+		m.journals.putValue(m, valueKey{d.rec.id, old.origin()}, value)
 	}
 
 	entry := old.withOutcome(state, ended, value, storage)
 	journal.add(journalValueBytes, entry.storedBytes())
-	return m.spliceJournal(rec, journal, offset, len(old), entry)
+	return d.splice(m, journal, offset, len(old), entry)
 }
 
 // dropValue releases the value of an entry that is about to be replaced or removed, and updates the
 // journal's size.
-func (m *Machine) dropValue(rec *record, journal journal, entry entry) {
+func (d durableTask) dropValue(m *Machine, journal journal, entry entry) {
 	journal.add(journalValueBytes, -entry.storedBytes())
 	if entry.has(entryExternal) {
-		m.deleteValue(valueKey{rec.id, entry.origin()})
+		m.journals.deleteValue(m, valueKey{d.rec.id, entry.origin()})
 	}
 }
 
 // removeEntries removes the entries for which remove returns true. None of them may be awaited.
-func (m *Machine) removeEntries(rec *record, remove func(entry) bool) {
-	journal := m.journalOf(rec)
+func (d durableTask) removeEntries(m *Machine, remove func(entry) bool) {
+	journal := m.journalOf(d.rec)
 	first := 0      // the offset of the first removed entry, or 0
 	var kept []byte // the retained entries that follow the first removed one
 	for offset, entry := range journal.all() {
 		switch {
 		case remove(entry):
-			m.dropValue(rec, journal, entry)
+			d.dropValue(m, journal, entry)
 			journal.add(journalCount, -1)
 			if first == 0 {
 				first = offset
@@ -613,7 +613,7 @@ func (m *Machine) removeEntries(rec *record, remove func(entry) bool) {
 	}
 
 	if first != 0 {
-		m.spliceJournal(rec, journal, first, len(journal)-first, kept)
+		d.splice(m, journal, first, len(journal)-first, kept)
 	}
 }
 

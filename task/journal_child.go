@@ -24,12 +24,12 @@ func (t *NewTask) canBeChild() bool {
 }
 
 // spawn creates a child of a running task.
-func (m *Machine) spawn(parent *record, name string, task *NewTask) Item {
-	steps := m.stepStateOf(parent)
+func (d durableTask) spawn(m *Machine, name string, task *NewTask) Item {
+	steps := m.stepStateOf(d.rec)
 	child := *task
 	child.Inherits = steps.inheritanceOfChild(name)
-	child.SpawnedBy = parent.id
-	child.AddedBy = LeaseRef{ID: parent.id, Token: m.tasks.extra(parent).token}
+	child.SpawnedBy = d.rec.id
+	child.AddedBy = LeaseRef{ID: d.rec.id, Token: m.tasks.extra(d.rec).token}
 	return m.accept(&child)
 }
 
@@ -101,29 +101,29 @@ func (m *Machine) childEnded(parentID, childID ID, state EntryState, value []byt
 	if slot == 0 {
 		return
 	}
-	parent := m.tasks.at(slot)
+	parent := durable(slot, m.tasks.at(slot))
 
-	offset, stale, racing := m.journalOf(parent).findChild(childID)
+	offset, stale, racing := m.journalOf(parent.rec).findChild(childID)
 	if racing && offset != 0 {
 		// A deadline that has passed wins the race, even if its timer has not fired yet. Ending
 		// entries can move the others, so find the child again.
-		m.expireEntries(slot, parent)
-		offset, stale, _ = m.journalOf(parent).findChild(childID)
+		parent.expireEntries(m)
+		offset, stale, _ = m.journalOf(parent.rec).findChild(childID)
 	}
 	if offset == 0 {
 		return
 	}
-	timedOut := m.isWaitOver(parent) // even without this child's outcome
+	timedOut := parent.isWaitOver(m) // even without this child's outcome
 
-	journal := m.recordChildOutcome(slot, parent, offset, state, value)
+	journal := parent.recordChildOutcome(m, offset, state, value)
 	if stale != 0 && journal.at(stale).state() == EntryPending {
-		m.finishEntry(slot, parent, journal, stale, EntryFailed, []byte(lostChild))
+		parent.finishEntry(m, journal, stale, EntryFailed, []byte(lostChild))
 	}
 
 	if racing {
-		m.decideRaces(slot, parent)
+		parent.decideRaces(m)
 	}
-	m.resumeAnswered(slot, parent, timedOut)
+	parent.resumeAnswered(m, timedOut)
 }
 
 // recordChildOutcome ends the child entry at offset, and returns the journal, which may have moved.
@@ -131,21 +131,21 @@ func (m *Machine) childEnded(parentID, childID ID, state EntryState, value []byt
 // An entry keeps its first outcome, with one exception. An operator may retry a child before its
 // parent. If the child then completes, its result replaces a failure that the parent has not
 // handled.
-func (m *Machine) recordChildOutcome(
-	slot slot, parent *record, offset int, state EntryState, value []byte,
+func (d durableTask) recordChildOutcome(
+	m *Machine, offset int, state EntryState, value []byte,
 ) journal {
-	journal := m.journalOf(parent)
+	journal := m.journalOf(d.rec)
 	entry := journal.at(offset)
 
 	recovered := state == EntryDone && entry.state() == EntryFailed && journal.unhandled(entry)
 	if recovered && m.level >= LevelStepRules {
-		journal = m.undoChildFailure(slot, parent, journal, offset)
+		journal = d.undoChildFailure(m, journal, offset)
 		entry = journal.at(offset)
 	}
 
-	replacesFailure := recovered && parent.state == DeadLetter
+	replacesFailure := recovered && d.rec.state == DeadLetter
 	if entry.state() == EntryPending || replacesFailure {
-		journal = m.finishEntry(slot, parent, journal, offset, state, value)
+		journal = d.finishEntry(m, journal, offset, state, value)
 	}
 	return journal
 }
@@ -171,8 +171,8 @@ const lostChild = "the task is no longer live, and its outcome is unknown"
 
 // failLostChildren ends the pending entries whose children cannot report any more, as after an
 // import or a repair.
-func (m *Machine) failLostChildren(slot slot, rec *record) {
-	m.finishEntries(slot, rec, func(entry entry) (EntryState, string) {
+func (d durableTask) failLostChildren(m *Machine) {
+	d.finishEntries(m, func(entry entry) (EntryState, string) {
 		if entry.kind() != EntryChild {
 			return EntryPending, ""
 		}
@@ -180,7 +180,7 @@ func (m *Machine) failLostChildren(slot slot, rec *record) {
 			return EntryPending, ""
 		}
 
-		child := m.liveChild(rec, entry)
+		child := m.liveChild(d.rec, entry)
 		switch {
 		case child == nil:
 			return EntryFailed, lostChild
@@ -194,37 +194,45 @@ func (m *Machine) failLostChildren(slot slot, rec *record) {
 // abandon has the next Tick cancel the child of an entry, even if the child is a dead letter, which
 // could otherwise be retried. Deferring the cancellation bounds the work of one command for any
 // tree of tasks.
-func (m *Machine) abandon(parent *record, entry entry) {
+func (t *journalTable) abandon(m *Machine, parent *record, entry entry) {
 	if entry.state() != EntryPending && entry.state() != EntryFailed {
 		return
 	}
 	if child := m.liveChild(parent, entry); child != nil {
-		m.abandoned = append(m.abandoned, child.id)
+		t.abandoned = append(t.abandoned, child.id)
 	}
 }
 
 // abandonChildren propagates the cancellation of a task.
-func (m *Machine) abandonChildren(rec *record) {
+func (t *journalTable) abandonChildren(m *Machine, rec *record) {
 	for _, e := range m.journalOf(rec).all() {
-		m.abandon(rec, e)
+		t.abandon(m, rec, e)
 	}
 }
 
 // stepAbandoned cancels abandoned children, depth first, so that the list stays short. A child that
 // is being cancelled gracefully keeps its grace period.
-func (m *Machine) stepAbandoned() {
-	for len(m.abandoned) > 0 && m.budget > 0 {
-		last := len(m.abandoned) - 1
-		id := m.abandoned[last]
-		m.abandoned = m.abandoned[:last]
+func (t *journalTable) stepAbandoned(m *Machine) {
+	for len(t.abandoned) > 0 && m.budget > 0 {
+		last := len(t.abandoned) - 1
+		id := t.abandoned[last]
+		t.abandoned = t.abandoned[:last]
 		if last == 0 {
-			m.abandoned = nil // frees the array
+			t.abandoned = nil // frees the array
 		}
 
 		m.cancelAbandoned(id)
 		m.budget--
 	}
 }
+
+// hasAbandoned reports whether stepAbandoned has work left.
+func (t *journalTable) hasAbandoned() bool { return len(t.abandoned) > 0 }
+
+// appendAbandoned encodes the abandoned children, which are stored with the counters.
+func (t *journalTable) appendAbandoned(b []byte) []byte { return appendIDs(b, t.abandoned) }
+
+func (t *journalTable) readAbandoned(r *reader) { t.abandoned = r.ids() }
 
 // cancelAbandoned cancels a child that is still live, which abandons its own children in turn.
 func (m *Machine) cancelAbandoned(id ID) {
@@ -237,7 +245,7 @@ func (m *Machine) cancelAbandoned(id ID) {
 		return
 	}
 
-	graceful := m.hastenCancellation(slot, child)
+	graceful := durable(slot, child).hastenCancellation(m)
 	if graceful {
 		return
 	}

@@ -133,14 +133,14 @@ func (j journal) toConfirm(numbers []uint32) (entries []entry, ok bool) {
 
 // confirmStepFailures makes the provisional failures of steps stand when a lease ends without an
 // outcome. The attempt may have acted on them without recording that work.
-func (m *Machine) confirmStepFailures(slot slot, rec *record) {
+func (d durableTask) confirmStepFailures(m *Machine) {
 	if m.level < LevelStepRules {
 		return
 	}
-	for _, e := range m.journalOf(rec).all() {
+	for _, e := range m.journalOf(d.rec).all() {
 		reopenable := e.mark() == markByRetry || e.mark() == markByOperator
 		if reopenable && !e.has(entryReopened) {
-			m.touch(slot, rec)
+			m.touch(d.slot, d.rec)
 			e.setMark(markConfirmed)
 		}
 	}
@@ -150,12 +150,12 @@ func (m *Machine) confirmStepFailures(slot slot, rec *record) {
 // markByRetry, those are the steps that any retry may repeat. markByOperator adds the steps that
 // only an operator's retry may repeat. The next attempt then decides whether each of these steps
 // runs again.
-func (m *Machine) reopenSteps(slot slot, rec *record, limit entryMark) {
+func (d durableTask) reopenSteps(m *Machine, limit entryMark) {
 	if m.level < LevelStepRules {
 		return
 	}
 
-	journal := m.journalOf(rec)
+	journal := m.journalOf(d.rec)
 	var failures []entry
 	var latest uint32 // the highest number or position of an entry that the handler has reached
 	for _, e := range journal.all() {
@@ -171,7 +171,7 @@ func (m *Machine) reopenSteps(slot slot, rec *record, limit entryMark) {
 	}
 
 	// A step that has a backoff will run again in any case.
-	m.touch(slot, rec)
+	m.touch(d.slot, d.rec)
 	retrying := journal.stepNamesWithBackoff()
 	var lastReopened uint32
 	for _, e := range failures {
@@ -188,26 +188,26 @@ func (m *Machine) reopenSteps(slot slot, rec *record, limit entryMark) {
 		return journal.isProvisionalStep(e) && !retrying[string(e.name())]
 	})
 	if len(provisional) == 1 && lastReopened == latest {
-		m.removeEntries(rec, func(e entry) bool { return e.number() == lastReopened })
+		d.removeEntries(m, func(e entry) bool { return e.number() == lastReopened })
 	}
 }
 
-// childRetried is called when a child that is a dead letter is retried. If its failure is
+// undoParentFailure is called when a child that is a dead letter is retried. If its failure is
 // provisional in the parent's journal, the entry becomes pending again.
-func (m *Machine) childRetried(child *record) {
-	slot := m.index.get(m.spawnerOf(child))
+func (d durableTask) undoParentFailure(m *Machine) {
+	slot := m.index.get(m.spawnerOf(d.rec))
 	if slot == 0 || m.level < LevelStepRules {
 		return
 	}
 
 	parent := m.tasks.at(slot)
 	journal := m.journalOf(parent)
-	offset := journal.ofChild(child.id)
+	offset := journal.ofChild(d.rec.id)
 	if offset == 0 {
 		return
 	}
-	if journal.provisional(journal.at(offset)) && child.youngerThan(parent) {
-		m.undoChildFailure(slot, parent, journal, offset)
+	if journal.provisional(journal.at(offset)) && d.rec.youngerThan(parent) {
+		durable(slot, parent).undoChildFailure(m, journal, offset)
 	}
 }
 
@@ -216,22 +216,22 @@ func (m *Machine) childRetried(child *record) {
 // The running attempt may have seen the failure, and may be about to act on it. In that case the
 // entry is flagged entryReopened until the lease ends. A worker that confirms failures then learns
 // of the change at its next confirmation. A write by any other worker restores the failure.
-func (m *Machine) undoChildFailure(slot slot, rec *record, j journal, offset int) journal {
-	m.touch(slot, rec)
+func (d durableTask) undoChildFailure(m *Machine, j journal, offset int) journal {
+	m.touch(d.slot, d.rec)
 	failure := j.at(offset)
-	precedesLease := failure.ended() <= m.tasks.extra(rec).started
-	seen := rec.state == Running && (precedesLease || failure.has(entryReopened))
+	precedesLease := failure.ended() <= m.tasks.extra(d.rec).started
+	seen := d.rec.state == Running && (precedesLease || failure.has(entryReopened))
 
-	j = m.setEntry(rec, j, offset, EntryPending, 0 /* ended */, nil /* value */)
+	j = d.setEntry(m, j, offset, EntryPending, 0 /* ended */, nil /* value */)
 	if !seen {
 		return j
 	}
 
 	j.at(offset)[entryFlags] |= entryReopened
-	steps := m.stepStateOf(rec)
+	steps := m.stepStateOf(d.rec)
 	steps.childFailureUndone = true
-	m.setStepState(rec, &steps)
-	return m.journalOf(rec)
+	d.setStepState(m, &steps)
+	return m.journalOf(d.rec)
 }
 
 // undoneChild is the error of a child whose failure settleUndone has restored.
@@ -239,16 +239,16 @@ const undoneChild = "the task failed, and was retried after its parent had acted
 
 // settleUndone ends the effect of undoChildFailure on the current lease, by clearing entryReopened
 // in the child entries. If restore is set, those entries fail again, and their failures stand.
-func (m *Machine) settleUndone(rec *record, restore bool) {
-	steps := m.stepStateOf(rec)
+func (d durableTask) settleUndone(m *Machine, restore bool) {
+	steps := m.stepStateOf(d.rec)
 	if !steps.childFailureUndone {
 		return
 	}
 	steps.childFailureUndone = false
-	m.setStepState(rec, &steps)
+	d.setStepState(m, &steps)
 
 	// Restoring a failure resizes the journal, so this loop cannot use journal.all.
-	journal := m.journalOf(rec)
+	journal := m.journalOf(d.rec)
 	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
 		e := journal.at(offset)
 		if e.kind() != EntryChild || !e.has(entryReopened) {
@@ -256,7 +256,7 @@ func (m *Machine) settleUndone(rec *record, restore bool) {
 		}
 		e[entryFlags] &^= entryReopened
 		if restore {
-			journal = m.setEntry(rec, journal, offset, EntryFailed, m.now, []byte(undoneChild))
+			journal = d.setEntry(m, journal, offset, EntryFailed, m.now, []byte(undoneChild))
 			journal.at(offset).setMark(markConfirmed)
 		}
 	}

@@ -115,7 +115,7 @@ func (m *Machine) keepValues(record []byte, r *record) ([]byte, *missingValues) 
 	if len(numbers) == 0 {
 		return record, nil
 	}
-	cached := func(e entry) []byte { return m.cachedValue(valueKey{r.id, e.origin()}) }
+	cached := func(e entry) []byte { return m.journals.cachedValue(m, valueKey{r.id, e.origin()}) }
 	record, missing := j.appendInlined(record[:before-len(j)], numbers, cached)
 	m.workBytes += len(record) - before + missing.bytes
 	if len(missing.numbers) == 0 {

@@ -41,15 +41,15 @@ func (c *ImportTasks) childrenAreStale(m *Machine, task *ImportedTask) bool {
 // rejoinChildren links an imported task with the children that were imported before it, and sets a
 // deadline for the import of its other pending children. The task's journal must have exactly the
 // entries in the list steps, in the same order.
-func (m *Machine) rejoinChildren(slot slot, parent *record, steps []JournalEntry) {
-	journal := m.journalOf(parent)
+func (d durableTask) rejoinChildren(m *Machine, steps []JournalEntry) {
+	journal := m.journalOf(d.rec)
 	offset := journalHeader
 	for i := range steps {
 		imported := &steps[i]
 		stored := journal.at(offset)
 		if childSlot := m.index.get(stored.child()); childSlot != 0 {
-			m.followMovedParent(childSlot, parent, imported)
-			journal = m.rejoin(slot, parent, journal, offset)
+			m.followMovedParent(childSlot, d.rec, imported)
+			journal = d.rejoin(m, journal, offset)
 		} else if imported.IsPendingChild() {
 			stored.setImportDeadline(imported.Deadline)
 		}
@@ -83,41 +83,41 @@ func (m *Machine) followMovedParent(childSlot slot, parent *record, e *JournalEn
 }
 
 // rejoinParent links an imported child with a parent that was imported before it.
-func (m *Machine) rejoinParent(child *record) {
-	slot := m.index.get(m.spawnerOf(child))
+func (d durableTask) rejoinParent(m *Machine) {
+	slot := m.index.get(m.spawnerOf(d.rec))
 	if slot == 0 {
 		return
 	}
 	parent := m.tasks.at(slot)
 	journal := m.journalOf(parent)
-	offset := journal.ofChild(child.id)
+	offset := journal.ofChild(d.rec.id)
 	if offset == 0 {
 		return
 	}
 
-	m.rejoin(slot, parent, journal, offset)
-	m.decideRaces(slot, parent)
-	m.resumeIfReady(slot, parent)
+	durable(slot, parent).rejoin(m, journal, offset)
+	durable(slot, parent).decideRaces(m)
+	durable(slot, parent).resumeIfReady(m)
 }
 
 // rejoin reconciles the child entry at an offset with a child that was imported separately from its
 // parent, and returns the parent's journal.
-func (m *Machine) rejoin(slot slot, parent *record, j journal, offset int) journal {
+func (d durableTask) rejoin(m *Machine, j journal, offset int) journal {
 	e := j.at(offset)
-	child := m.liveChild(parent, e)
+	child := m.liveChild(d.rec, e)
 	if child == nil {
 		return j
 	}
 
 	switch e.state() {
 	case EntryCancelled:
-		m.abandoned = append(m.abandoned, child.id) // to be cancelled
+		m.journals.abandoned = append(m.journals.abandoned, child.id) // to be cancelled
 	case EntryPending:
 		if child.state == DeadLetter {
 			text := m.deathText(child)
-			return m.finishEntry(slot, parent, j, offset, EntryFailed, []byte(text))
+			return d.finishEntry(m, j, offset, EntryFailed, []byte(text))
 		}
-		m.touch(slot, parent)
+		m.touch(d.slot, d.rec)
 		e.setImportDeadline(0) // the child has arrived
 	}
 	return j

@@ -100,10 +100,10 @@ func (w *JournalWrite) forgetsPrefix() bool {
 	return w.ForgetPrefix != "" || (w.ConfirmsFailures && w.Kind == EntryCheckpoint && len(w.Forget) > 0)
 }
 
-func (m *Machine) nextIteration(r *record, prefix string) {
-	st := m.stepStateOf(r)
+func (d durableTask) nextIteration(m *Machine, prefix string) {
+	st := m.stepStateOf(d.rec)
 	st.iterations = st.iterations.advanced(prefix)
-	m.setStepState(r, &st)
+	d.setStepState(m, &st)
 }
 
 // ReplacedChild is a child whose entry a repair has removed. The child that the handler spawns in

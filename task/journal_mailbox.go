@@ -194,17 +194,17 @@ func (e entry) carrying(from entry) entry {
 
 // match gives the messages of a mailbox to the entries that wait for them, and reports whether it
 // changed the journal. The caller calls resumeIfReady afterwards.
-func (m *Machine) match(slot slot, rec *record, mailbox string) (changed bool) {
+func (d durableTask) match(m *Machine, mailbox string) (changed bool) {
 	for {
-		view := m.journalOf(rec).openMailbox(mailbox, m.now)
+		view := m.journalOf(d.rec).openMailbox(mailbox, m.now)
 		if view.oldest == 0 || view.receiver == 0 {
 			return changed
 		}
 
-		m.receiveOldest(slot, rec, view)
+		d.receiveOldest(m, view)
 		changed = true
 		if view.racing {
-			m.decideRaces(slot, rec)
+			d.decideRaces(m)
 		}
 		if view.messages <= 1 && view.own == 0 {
 			return true // that was the only message, so another scan is not needed
@@ -214,24 +214,24 @@ func (m *Machine) match(slot slot, rec *record, mailbox string) (changed bool) {
 
 // receiveOldest moves the oldest message of a mailbox into its receiver, and removes the entry that
 // held it.
-func (m *Machine) receiveOldest(slot slot, rec *record, view mailboxView) {
-	m.touch(slot, rec)
-	journal := m.journalOf(rec)
+func (d durableTask) receiveOldest(m *Machine, view mailboxView) {
+	m.touch(d.slot, d.rec)
+	journal := m.journalOf(d.rec)
 	message := journal.at(view.oldest)
 	receiver := journal.at(view.receiver)
 	received := receiver.carrying(message)
-	progress := journal.countEnd(rec, receiver, EntryDone)
+	progress := journal.countEnd(d.rec, receiver, EntryDone)
 
 	journal.add(journalCount, -1)
-	journal = m.spliceJournal(rec, journal, view.oldest, len(message), nil)
+	journal = d.splice(m, journal, view.oldest, len(message), nil)
 	receiverOffset := view.receiver
 	if view.oldest < view.receiver {
 		receiverOffset -= len(message)
 	}
-	m.spliceJournal(rec, journal, receiverOffset, len(receiver), received)
+	d.splice(m, journal, receiverOffset, len(receiver), received)
 
 	if progress {
-		m.noteProgress(slot, rec, EntrySignal)
+		d.noteProgress(m, EntrySignal)
 	}
 }
 
@@ -239,13 +239,13 @@ func (m *Machine) receiveOldest(slot slot, rec *record, view mailboxView) {
 // journal and calls take, and then calls deliver once.
 type returns struct {
 	m        *Machine
-	rec      *record
+	task     durableTask
 	usage    journalUsage // includes the collected messages
 	messages []entry      // new message entries, still without numbers
 }
 
-func (m *Machine) newReturns(rec *record) returns {
-	return returns{m: m, rec: rec, usage: m.journalOf(rec).usage()}
+func (d durableTask) newReturns(m *Machine) returns {
+	return returns{m: m, task: d, usage: m.journalOf(d.rec).usage()}
 }
 
 // take cancels the signal entry at an offset, collects its message, and returns the new journal.
@@ -276,17 +276,17 @@ func (r *returns) take(j journal, offset int, removed bool) journal {
 	if envelope := cancelled.envelope(); envelope != nil {
 		clear(envelope[:envelopeMailbox])
 	}
-	return r.m.spliceJournal(r.rec, j, offset, len(signal), cancelled)
+	return r.task.splice(r.m, j, offset, len(signal), cancelled)
 }
 
 // deliver adds the collected messages to the journal again, where other signal entries may receive
 // them.
-func (r *returns) deliver(slot slot) {
+func (r *returns) deliver() {
 	if len(r.messages) == 0 {
 		return
 	}
 
-	journal := r.m.journalOf(r.rec)
+	journal := r.m.journalOf(r.task.rec)
 	var encoded []byte
 	for _, message := range r.messages {
 		journal.add(journalLastNumber, 1)
@@ -294,7 +294,7 @@ func (r *returns) deliver(slot slot) {
 		encoded = append(encoded, message...)
 	}
 	journal.add(journalCount, len(r.messages))
-	journal = r.m.spliceJournal(r.rec, journal, len(journal), 0 /* length */, encoded)
+	journal = r.task.splice(r.m, journal, len(journal), 0 /* length */, encoded)
 
 	// Match each mailbox that has a receiver once, in the order of the messages.
 	hasReceiver := map[string]bool{}
@@ -306,7 +306,7 @@ func (r *returns) deliver(slot slot) {
 	for _, message := range r.messages {
 		if mailbox := string(message.name()); hasReceiver[mailbox] {
 			hasReceiver[mailbox] = false
-			r.m.match(slot, r.rec, mailbox)
+			r.task.match(r.m, mailbox)
 		}
 	}
 }
@@ -321,17 +321,17 @@ const neverReceived = "the handler completed without receiving any of the messag
 // A message that was sent with Signal.Start would have started a new task if it had arrived a
 // moment later. If such a message is unreceived, the task therefore runs again. A run that received
 // none of the messages for which it began would repeat forever, so it fails instead.
-func (m *Machine) keepForMessages(slot slot, rec *record) bool {
-	m.returnUntold(slot, rec)
+func (d durableTask) keepForMessages(m *Machine) bool {
+	d.returnUntold(m)
 
-	steps := m.stepStateOf(rec)
+	steps := m.stepStateOf(d.rec)
 	var (
 		mustRunAgain bool
 		unreceived   uint32
 		lastOrigin   uint32 // of the newest unreceived message
 		sinceStart   uint32 // how many of them were already waiting when this run began
 	)
-	for _, e := range m.journalOf(rec).all() {
+	for _, e := range m.journalOf(d.rec).all() {
 		if !e.isUnreceived() {
 			continue
 		}
@@ -348,51 +348,51 @@ func (m *Machine) keepForMessages(slot slot, rec *record) bool {
 
 	receivedNone := steps.messagesAtStart != 0 && sinceStart >= steps.messagesAtStart
 	if receivedNone {
-		m.fail(slot, rec, CausePermanent, neverReceived, 0 /* minDelay */)
+		m.fail(d.slot, d.rec, CausePermanent, neverReceived, 0 /* minDelay */)
 		return true
 	}
-	m.restartForMessages(slot, rec, unreceived, lastOrigin)
+	d.restartForMessages(m, unreceived, lastOrigin)
 	return true
 }
 
 // restartForMessages makes a running task pending, with new counts of attempts and a journal that
 // has only its unreceived messages. count is how many there are, and lastOrigin is the origin of
 // the newest.
-func (m *Machine) restartForMessages(slot slot, rec *record, count, lastOrigin uint32) {
-	m.leave(slot, rec)
+func (d durableTask) restartForMessages(m *Machine, count, lastOrigin uint32) {
+	m.leave(d.slot, d.rec)
 
 	// The new run repeats the names of the steps, so it needs other idempotency keys.
-	lastNumber := m.journalOf(rec).get(journalLastNumber)
-	keyPrefix := rec.id.String() + "-" + strconv.FormatUint(uint64(lastNumber), 10)
-	old := m.stepStateOf(rec)
-	m.setStepState(rec, &stepState{
+	lastNumber := m.journalOf(d.rec).get(journalLastNumber)
+	keyPrefix := d.rec.id.String() + "-" + strconv.FormatUint(uint64(lastNumber), 10)
+	old := m.stepStateOf(d.rec)
+	d.setStepState(m, &stepState{
 		keyPrefix:          keyPrefix,
 		digests:            old.digests,
 		cancel:             old.cancel,
 		messagesAtStart:    count,
 		lastMessageAtStart: lastOrigin,
 	})
-	m.removeEntries(rec, func(e entry) bool { return !e.isUnreceived() })
+	d.removeEntries(m, func(e entry) bool { return !e.isUnreceived() })
 
-	m.clearLostLeases(rec)
-	extra := m.tasks.extend(rec)
+	m.clearLostLeases(d.rec)
+	extra := m.tasks.extend(d.rec)
 	extra.attempt = 0
 	extra.deaths = 0
-	m.resetFailures(rec)
+	m.resetFailures(d.rec)
 
-	m.placeBegun(rec)
-	m.transit(slot, rec, Pending)
+	m.placeBegun(d.rec)
+	m.transit(d.slot, d.rec, Pending)
 }
 
 // returnUntold returns messages to their mailboxes if pending entries received them during the
 // attempt, but the worker never saw them.
-func (m *Machine) returnUntold(slot slot, rec *record) {
-	journal := m.journalOf(rec)
-	returns := m.newReturns(rec)
+func (d durableTask) returnUntold(m *Machine) {
+	journal := m.journalOf(d.rec)
+	returns := d.newReturns(m)
 	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
 		e := journal.at(offset)
-		if e.isUntold() && e.ended() > m.tasks.extra(rec).started {
-			m.touch(slot, rec)
+		if e.isUntold() && e.ended() > m.tasks.extra(d.rec).started {
+			m.touch(d.slot, d.rec)
 			journal = returns.take(journal, offset, false /* removed */)
 		}
 	}
@@ -401,13 +401,13 @@ func (m *Machine) returnUntold(slot slot, rec *record) {
 	}
 
 	// No other entry may receive the messages, so the remaining waits are cancelled first.
-	m.finishEntries(slot, rec, func(e entry) (EntryState, string) {
+	d.finishEntries(m, func(e entry) (EntryState, string) {
 		if e.kind() == EntrySignal || e.kind() == EntryRace {
 			return EntryCancelled, ""
 		}
 		return EntryPending, ""
 	})
-	returns.deliver(slot)
+	returns.deliver()
 }
 
 // isUntold reports whether the entry is a wait that has received a message, and no result of a

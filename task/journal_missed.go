@@ -23,8 +23,8 @@ const MaxMissedSteps = 10
 
 // noteMissedSteps replaces a task's missed steps by those of a completion or suspension. It ignores
 // names that the journal does not have.
-func (m *Machine) noteMissedSteps(slot slot, rec *record, outcome *Outcome) {
-	if !rec.hasJournal() || m.level < LevelStepRepairs {
+func (d durableTask) noteMissedSteps(m *Machine, outcome *Outcome) {
+	if !d.rec.hasJournal() || m.level < LevelStepRepairs {
 		return
 	}
 	if outcome.Kind != OutcomeComplete && outcome.Kind != OutcomeSuspend {
@@ -33,23 +33,23 @@ func (m *Machine) noteMissedSteps(slot slot, rec *record, outcome *Outcome) {
 
 	names := outcome.MissedSteps
 	names = names[:min(len(names), MaxMissedSteps)]
-	names = m.journalOf(rec).recorded(names)
+	names = m.journalOf(d.rec).recorded(names)
 	missed := newNameList(names)
 
-	steps := m.stepStateOf(rec)
+	steps := m.stepStateOf(d.rec)
 	if bytes.Equal(missed, steps.missed) {
 		return
 	}
-	m.touch(slot, rec)
+	m.touch(d.slot, d.rec)
 	steps.missed = missed
-	m.setStepState(rec, &steps)
+	d.setStepState(m, &steps)
 }
 
 // noteReached removes a step that the handler has reached from the task's missed steps. A new
 // failure of the step then counts as being retried at once, and not only after the handler's next
 // report of missed steps. The caller must have called touch.
-func (m *Machine) noteReached(rec *record, step string) {
-	steps := m.stepStateOf(rec)
+func (d durableTask) noteReached(m *Machine, step string) {
+	steps := m.stepStateOf(d.rec)
 	names, _ := steps.missed.decode()
 	index := slices.Index(names, step)
 	if index < 0 {
@@ -58,7 +58,7 @@ func (m *Machine) noteReached(rec *record, step string) {
 
 	names = slices.Delete(names, index, index+1)
 	steps.missed = newNameList(names)
-	m.setStepState(rec, &steps)
+	d.setStepState(m, &steps)
 }
 
 // recorded returns those of the names that belong to an entry of the journal.

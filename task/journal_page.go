@@ -240,7 +240,7 @@ func (e *JournalEntry) copyExtension(stored entry) {
 
 // copyValue adds the value to an entry of a live task, from the cache if it is external. It also
 // clears the fields that the cluster's feature level does not have yet.
-func (m *Machine) copyValue(out *JournalEntry, id ID, stored entry) {
+func (t *journalTable) copyValue(m *Machine, out *JournalEntry, id ID, stored entry) {
 	if m.level < LevelStepRules {
 		out.Provisional = false
 		out.Confirmed = false
@@ -248,7 +248,7 @@ func (m *Machine) copyValue(out *JournalEntry, id ID, stored entry) {
 
 	if stored.has(entryExternal) {
 		key := valueKey{task: id, number: stored.origin()}
-		out.fill(stored, m.cachedValue(key))
+		out.fill(stored, t.cachedValue(m, key))
 	} else {
 		out.fill(stored, stored.inlineValue())
 	}
@@ -272,7 +272,7 @@ func (m *Machine) workerPage(
 ) JournalPage {
 	journal := m.journalOf(rec)
 	hidden := func(e entry) bool { return e.kind() == EntryMessage || skip(e) }
-	fill := func(out *JournalEntry, e entry) { m.copyValue(out, rec.id, e) }
+	fill := func(out *JournalEntry, e entry) { m.journals.copyValue(m, out, rec.id, e) }
 	page := journal.pageWithout(hidden, after, budget, fill)
 	if m.level < LevelStepRules {
 		return page // there are no messages or iterations yet

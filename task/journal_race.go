@@ -310,8 +310,8 @@ func winnerValue(winner entry) []byte {
 
 // decideRaces ends the races that have a winner or can have none. The caller calls resumeIfReady
 // afterwards.
-func (m *Machine) decideRaces(slot slot, rec *record) {
-	journal := m.journalOf(rec)
+func (d durableTask) decideRaces(m *Machine) {
+	journal := m.journalOf(d.rec)
 	races, contenders := journal.contests(m.now)
 	if len(races) == 0 {
 		return
@@ -330,35 +330,35 @@ func (m *Machine) decideRaces(slot slot, rec *record) {
 		}
 	}
 
-	m.touch(slot, rec)
-	returns := m.newReturns(rec)
+	m.touch(d.slot, d.rec)
+	returns := d.newReturns(m)
 	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
 		e := journal.at(offset)
 		decided, isDecidedRace := decisions[e.number()]
 		candidate := contenders[e.number()]
 		switch {
 		case isDecidedRace:
-			journal = m.finishEntry(slot, rec, journal, offset, decided.state, decided.value)
+			journal = d.finishEntry(m, journal, offset, decided.state, decided.value)
 		case candidate == nil:
 			// The entry takes no part.
 		case candidate.won:
-			journal = m.finishWinner(slot, rec, journal, offset)
+			journal = d.finishWinner(m, journal, offset)
 		case candidate.cancel && e.state() == EntryPending:
-			m.abandon(rec, e)
-			journal = m.finishEntry(slot, rec, journal, offset, EntryCancelled, nil)
+			m.journals.abandon(m, d.rec, e)
+			journal = d.finishEntry(m, journal, offset, EntryCancelled, nil)
 		case candidate.cancel: // it has received a message
 			journal = returns.take(journal, offset, false /* removed */)
 		}
 	}
-	returns.deliver(slot)
+	returns.deliver()
 }
 
 // finishWinner ends the winner at an offset if it has won by reaching its deadline. It then
 // confirms the winner, because the race's value depends on it, and returns the new journal.
-func (m *Machine) finishWinner(slot slot, rec *record, j journal, offset int) journal {
+func (d durableTask) finishWinner(m *Machine, j journal, offset int) journal {
 	if winner := j.at(offset); winner.state() == EntryPending {
 		state, text := winner.atDeadline()
-		j = m.finishEntry(slot, rec, j, offset, state, []byte(text))
+		j = d.finishEntry(m, j, offset, state, []byte(text))
 	}
 	j.at(offset).setMark(markConfirmed)
 	return j
@@ -366,12 +366,12 @@ func (m *Machine) finishWinner(slot slot, rec *record, j journal, offset int) jo
 
 // raceResult copies the candidates of a decided race. Only the winner and the failed candidates
 // have their values. Losers that the race has kept are omitted, because it has not changed them.
-func (m *Machine) raceResult(rec *record, race entry) (candidates []JournalEntry) {
+func (d durableTask) raceResult(m *Machine, race entry) (candidates []JournalEntry) {
 	if race.kind() != EntryRace || race.state() == EntryPending {
 		return nil
 	}
 
-	journal := m.journalOf(rec)
+	journal := m.journalOf(d.rec)
 	numbers := slices.Sorted(slices.Values(race.candidates()))
 	onlyWinner := race.hasKeptLosers() && m.level >= levelShortRaces
 	for _, e := range journal.all() {
@@ -380,7 +380,7 @@ func (m *Machine) raceResult(rec *record, race entry) (candidates []JournalEntry
 		}
 		candidate := journal.view(e)
 		if e.state() == EntryFailed || e.won(race) {
-			m.copyValue(&candidate, rec.id, e)
+			m.journals.copyValue(m, &candidate, d.rec.id, e)
 		} else if candidate.ValueLen > 0 {
 			candidate.Omitted = true
 		}

@@ -66,8 +66,8 @@ func (j journal) shortListsAfter(change *change) (lists shortLists, freed int) {
 }
 
 // shortenRaces gives races their new lists.
-func (m *Machine) shortenRaces(rec *record, lists shortLists) {
-	journal := m.journalOf(rec)
+func (d durableTask) shortenRaces(m *Machine, lists shortLists) {
+	journal := m.journalOf(d.rec)
 	first := 0      // the offset of the first changed entry, or 0
 	var rest []byte // the entries from that one on
 	for offset, e := range journal.all() {
@@ -83,6 +83,6 @@ func (m *Machine) shortenRaces(rec *record, lists shortLists) {
 	}
 
 	if first != 0 {
-		m.spliceJournal(rec, journal, first, len(journal)-first, rest)
+		d.splice(m, journal, first, len(journal)-first, rest)
 	}
 }

@@ -44,7 +44,7 @@ type stepState struct {
 	attemptBaseline uint16
 
 	// childFailureUndone means that the running handler may have seen the failure of a child, and
-	// that this failure has since been undone in the journal; see Machine.undoChildFailure.
+	// that this failure has since been undone in the journal; see durableTask.undoChildFailure.
 	// Invariant: it is set only while the task is running.
 	childFailureUndone bool
 
@@ -62,7 +62,7 @@ type stepState struct {
 	compensated bool
 
 	// A task whose handler completes without receiving all its messages can be run again for them;
-	// see Machine.keepForMessages. messagesAtStart is the number of messages that were waiting when
+	// see durableTask.keepForMessages. messagesAtStart is the number of messages that were waiting when
 	// the current run began, or 0 if the run was not started for messages. lastMessageAtStart is
 	// the highest entry.origin, or order of arrival, among those messages.
 	//
@@ -201,8 +201,8 @@ func (m *Machine) stepStateOf(rec *record) stepState {
 
 // setStepState stores a task's stepState. The caller must have called touch. The journal moves in
 // the arena, but its offsets stay valid.
-func (m *Machine) setStepState(rec *record, steps *stepState) {
-	cold := m.coldOf(rec)
+func (d durableTask) setStepState(m *Machine, steps *stepState) {
+	cold := m.coldOf(d.rec)
 	encoded := steps.append(nil)
 	if bytes.Equal(encoded, emptyStepState) {
 		encoded = nil
@@ -214,19 +214,19 @@ func (m *Machine) setStepState(rec *record, steps *stepState) {
 		return
 	}
 	cold.steps = encoded
-	m.setCold(rec, cold)
+	m.setCold(d.rec, cold)
 }
 
 // noteProgress restarts the count of failures that max_attempts and the backoff use. The visible
 // attempt number keeps increasing. kind is that of the entry that has succeeded. While
 // stepState.mayRepeatEntries is set, only a signal counts as progress. Otherwise a loop that
 // repeats the same entries could fail forever.
-func (m *Machine) noteProgress(slot slot, rec *record, kind EntryKind) {
-	extra := m.tasks.extra(rec)
+func (d durableTask) noteProgress(m *Machine, kind EntryKind) {
+	extra := m.tasks.extra(d.rec)
 
 	// The attempt that is running has not ended, so it is not part of the baseline.
 	endedAttempts := extra.attempt
-	if rec.state == Running {
+	if d.rec.state == Running {
 		endedAttempts -= min(endedAttempts, 1)
 	}
 
@@ -234,19 +234,19 @@ func (m *Machine) noteProgress(slot slot, rec *record, kind EntryKind) {
 	if m.level < LevelStepRules || nothingToRestart {
 		return
 	}
-	if kind != EntrySignal && m.stepStateOf(rec).mayRepeatEntries {
+	if kind != EntrySignal && m.stepStateOf(d.rec).mayRepeatEntries {
 		return
 	}
 
-	m.setBaseline(rec, endedAttempts)
-	m.resetFailures(rec)
-	m.updateSummary(slot, rec, rec.state)
+	d.setBaseline(m, endedAttempts)
+	m.resetFailures(d.rec)
+	m.updateSummary(d.slot, d.rec, d.rec.state)
 }
 
 // setMayRepeatEntries records whether new entries may repeat forgotten ones; see
 // stepState.mayRepeatEntries.
-func (m *Machine) setMayRepeatEntries(slot slot, rec *record, repeats bool) {
-	steps := m.stepStateOf(rec)
+func (d durableTask) setMayRepeatEntries(m *Machine, repeats bool) {
+	steps := m.stepStateOf(d.rec)
 	if steps.mayRepeatEntries == repeats || m.level < LevelStepRules {
 		return
 	}
@@ -254,18 +254,18 @@ func (m *Machine) setMayRepeatEntries(slot slot, rec *record, repeats bool) {
 	steps.mayRepeatEntries = repeats
 	if repeats {
 		// The forgotten entries were not progress, so the earlier attempts count again.
-		extra := m.tasks.extend(rec)
+		extra := m.tasks.extend(d.rec)
 		extra.failures = uint16(min(int(extra.failures)+int(steps.attemptBaseline), math.MaxUint16))
 		steps.attemptBaseline = 0
 	}
-	m.setStepState(rec, &steps)
-	m.updateSummary(slot, rec, rec.state)
+	d.setStepState(m, &steps)
+	m.updateSummary(d.slot, d.rec, d.rec.state)
 }
 
-func (m *Machine) setBaseline(rec *record, attempts uint16) {
-	if steps := m.stepStateOf(rec); steps.attemptBaseline != attempts {
+func (d durableTask) setBaseline(m *Machine, attempts uint16) {
+	if steps := m.stepStateOf(d.rec); steps.attemptBaseline != attempts {
 		steps.attemptBaseline = attempts
-		m.setStepState(rec, &steps)
+		d.setStepState(m, &steps)
 	}
 }
 
@@ -342,7 +342,7 @@ func (in *Inheritance) Size() int {
 
 // inherit gives a task that is being created the state of its original, once its journal has been
 // set.
-func (m *Machine) inherit(rec *record, inheritance *Inheritance) {
+func (d durableTask) inherit(m *Machine, inheritance *Inheritance) {
 	if inheritance == nil || m.level < LevelStepRules {
 		return
 	}
@@ -356,10 +356,10 @@ func (m *Machine) inherit(rec *record, inheritance *Inheritance) {
 	}
 
 	if steps.cancel.Delivered != 0 {
-		steps.cancel.Delivered = min(steps.cancel.Delivered, m.openJournal(rec).deliveryPoint())
+		steps.cancel.Delivered = min(steps.cancel.Delivered, d.openJournal(m).deliveryPoint())
 	}
-	m.setStepState(rec, &steps)
-	m.armCancellation(rec.id, steps.cancel)
+	d.setStepState(m, &steps)
+	m.armCancellation(d.rec.id, steps.cancel)
 }
 
 // describeSteps fills in the fields of t that come from the task's stepState and journal. t.Reason

@@ -9,6 +9,14 @@ import (
 	"slices"
 )
 
+// journalValueRecords is the row of KindJournalValue in recordKinds. Its check covers the journals too.
+var journalValueRecords = recordKind{
+	keyed:  true,
+	load:   (*Loader).value,
+	encode: func(m *Machine, b []byte, k recordKey) []byte { return m.journals.appendValue(m, b, k.key) },
+	checks: []func(*checker){(*checker).journals},
+}
+
 // valueKey identifies the value of a journal entry that is not stored inline.
 type valueKey struct {
 	task   ID
@@ -48,46 +56,46 @@ type cachedValue struct {
 	length int
 }
 
-func (m *Machine) putValue(key valueKey, value []byte) {
-	m.values[key] = cachedValue{m.arena.put(value), len(value)}
+func (t *journalTable) putValue(m *Machine, key valueKey, value []byte) {
+	t.values[key] = cachedValue{m.arena.put(value), len(value)}
 	m.resident += len(value)
 	m.dirty.markKey(KindJournalValue, key.stored())
 	m.dirty.bytes += recordOverhead + len(value)
 }
 
-func (m *Machine) deleteValue(key valueKey) {
-	m.uncacheValue(key)
+func (t *journalTable) deleteValue(m *Machine, key valueKey) {
+	t.uncacheValue(m, key)
 	m.dirty.markKey(KindJournalValue, key.stored())
 }
 
 // deleteValues deletes the values of a task that leaves memory.
-func (m *Machine) deleteValues(r *record) {
+func (t *journalTable) deleteValues(m *Machine, r *record) {
 	for _, e := range m.journalOf(r).all() {
 		if e.has(entryExternal) {
-			m.deleteValue(valueKey{r.id, e.origin()})
+			t.deleteValue(m, valueKey{r.id, e.origin()})
 		}
 	}
 }
 
-func (m *Machine) uncacheValue(key valueKey) {
-	if v, ok := m.values[key]; ok {
+func (t *journalTable) uncacheValue(m *Machine, key valueKey) {
+	if v, ok := t.values[key]; ok {
 		m.arena.release(v.ref)
 		m.resident -= v.length
-		delete(m.values, key)
+		delete(t.values, key)
 	}
 }
 
 // cachedValue returns a value that aliases the arena, or nil if only the state file has it.
-func (m *Machine) cachedValue(key valueKey) []byte {
-	if v, ok := m.values[key]; ok {
+func (t *journalTable) cachedValue(m *Machine, key valueKey) []byte {
+	if v, ok := t.values[key]; ok {
 		return m.arena.get(v.ref, v.length)
 	}
 	return nil
 }
 
 // appendValue encodes a record of KindJournalValue. It returns nil if the value was deleted.
-func (m *Machine) appendValue(b []byte, key uniqueKey) []byte {
-	value := m.cachedValue(readValueKey(key[:]))
+func (t *journalTable) appendValue(m *Machine, b []byte, key uniqueKey) []byte {
+	value := t.cachedValue(m, readValueKey(key[:]))
 	if value == nil {
 		return nil
 	}
@@ -96,15 +104,15 @@ func (m *Machine) appendValue(b []byte, key uniqueKey) []byte {
 }
 
 // evictValues frees values of a committed checkpoint until the cached bytes are within the budget.
-func (m *Machine) evictValues(committed []Record, budget int) {
+func (t *journalTable) evictValues(m *Machine, committed []Record, budget int) {
 	for i := len(committed) - 1; i >= 0 && m.resident > budget; i-- {
 		r := &committed[i]
 		if r.Kind != KindJournalValue || r.Value == nil {
 			continue
 		}
 		_, changed := m.dirty.records.has[recordKey{kind: KindJournalValue, key: uniqueKey(r.Key)}]
-		if key := readValueKey(r.Key); !changed && bytes.Equal(m.cachedValue(key), r.Value[1:]) {
-			m.uncacheValue(key)
+		if key := readValueKey(r.Key); !changed && bytes.Equal(t.cachedValue(m, key), r.Value[1:]) {
+			t.uncacheValue(m, key)
 		}
 	}
 }
@@ -123,7 +131,7 @@ func (m *Machine) isDormant(r *record) bool {
 // evictDormant frees the payload and values of a task in the committed checkpoint. A task that has
 // changed since that checkpoint is left to the next checkpoint, because the task may have values
 // that the state file lacks.
-func (m *Machine) evictDormant(id ID) {
+func (t *journalTable) evictDormant(m *Machine, id ID) {
 	s := m.index.get(id)
 	if s == 0 || m.tasks.at(s).gen == m.dirty.gen {
 		return
@@ -131,7 +139,7 @@ func (m *Machine) evictDormant(id ID) {
 	m.evictPayload(id)
 	for _, e := range m.journalOf(m.tasks.at(s)).all() {
 		if e.has(entryExternal) {
-			m.uncacheValue(valueKey{id, e.origin()})
+			t.uncacheValue(m, valueKey{id, e.origin()})
 		}
 	}
 }
@@ -182,7 +190,7 @@ func (l *Loader) claimValues(id ID, j journal) (missing []uint32) {
 // linkValues checks a loaded task's journal against the loaded values. A repair removes the entries
 // whose values are lost, so that their steps run again. It keeps child entries, because the
 // children's results are also in the history.
-func (l *Loader) linkValues(r *record) (changed bool, err error) {
+func (l *Loader) linkValues(slot slot, r *record) (changed bool, err error) {
 	m := l.m
 	missing := l.claimValues(r.id, m.journalOf(r))
 	if len(missing) == 0 {
@@ -204,7 +212,7 @@ func (l *Loader) linkValues(r *record) (changed bool, err error) {
 			e.omitValue()
 		}
 	}
-	m.removeEntries(r, func(e entry) bool { return containsSorted(missing, e.number()) && e.kind() != EntryChild })
+	durable(slot, r).removeEntries(m, func(e entry) bool { return containsSorted(missing, e.number()) && e.kind() != EntryChild })
 	return true, nil
 }
 

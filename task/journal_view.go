@@ -33,7 +33,7 @@ func (v View) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
 
 // journalPage implements Journal.
 func (v View) journalPage(rec *record, after uint32, budget int) JournalPage {
-	fill := func(out *JournalEntry, e entry) { v.m.copyValue(out, rec.id, e) }
+	fill := func(out *JournalEntry, e entry) { v.m.journals.copyValue(v.m, out, rec.id, e) }
 	page := v.m.journalOf(rec).page(after, budget, fill)
 	page.addState(v.m.stepStateOf(rec), after)
 	return page
@@ -50,7 +50,7 @@ func (v View) NamedEntry(id ID, kind EntryKind, name string) (out JournalEntry, 
 	journal := v.m.journalOf(v.m.tasks.at(slot))
 	if _, stored := journal.findByName(kind, name); stored != nil {
 		out = journal.view(stored)
-		v.m.copyValue(&out, id, stored)
+		v.m.journals.copyValue(v.m, &out, id, stored)
 	}
 	return out, true
 }
@@ -79,7 +79,7 @@ func (v View) Awaited(id ID, limit int) (entries []JournalEntry, total int, firs
 
 // AwaitsSignal reports whether the recipient of a signal has a pending wait for it.
 func (v View) AwaitsSignal(c *Signal) bool {
-	slot := v.m.index.get(v.m.recipient(c))
+	slot := v.m.index.get(c.recipient(v.m))
 	if slot == 0 {
 		return false
 	}
@@ -119,7 +119,7 @@ func (t *Task) ReadJournal(after uint32, budget int) JournalPage {
 	return page
 }
 
-// copyEntryValue is Machine.copyValue for a decoded task.
+// copyEntryValue is journalTable.copyValue for a decoded task.
 func (t *Task) copyEntryValue(out *JournalEntry, stored entry) {
 	if !stored.has(entryExternal) || !t.State.Finished() {
 		out.fill(stored, stored.inlineValue())
@@ -168,7 +168,7 @@ func (v View) LastPendingChild(id ID) (child ID) {
 }
 
 // Abandoned returns the children that the next Tick cancels.
-func (v View) Abandoned() []ID { return append([]ID(nil), v.m.abandoned...) }
+func (v View) Abandoned() []ID { return append([]ID(nil), v.m.journals.abandoned...) }
 
 // HasChild reports whether the journal of a live task has an entry for a child.
 func (v View) HasChild(parent, child ID) bool {
@@ -182,7 +182,8 @@ func (v View) HasChild(parent, child ID) bool {
 
 // KeyHolder returns the task that receives the signals for a unique key, or 0.
 func (v View) KeyHolder(queue, key string) ID {
-	return v.m.recipient(&Signal{Queue: queue, UniqueKey: key})
+	signal := Signal{Queue: queue, UniqueKey: key}
+	return signal.recipient(v.m)
 }
 
 // unreceived returns the number of signals and messages that the handler has not reached.

@@ -7,7 +7,7 @@ import "slices"
 // task is then suspended: it is Scheduled if it waits only for sleeps, and otherwise Blocked. Its
 // reason says what it waits for.
 //
-//  1. suspendTask flags the awaited entries, and stores in journalRemaining how many must end.
+//  1. durableTask.suspend flags the awaited entries, and stores in journalRemaining how many must end.
 //  2. A signal, the end of a child or a deadline ends an entry, and countEnd counts it.
 //  3. resumeIfReady makes the task pending when none remains, and its handler runs again.
 //
@@ -25,24 +25,24 @@ func (r Reason) Suspended() bool {
 
 func (m *Machine) isSuspended(rec *record) bool { return m.tasks.extra(rec).reason.Suspended() }
 
-// suspendTask ends a task's lease without counting the attempt, and suspends the task until the
+// suspend ends a task's lease without counting the attempt, and suspends the task until the
 // entries that the outcome awaits are ready. If there is nothing to wait for, the task becomes
 // pending instead.
-func (m *Machine) suspendTask(slot slot, rec *record, outcome *Outcome) {
-	m.touch(slot, rec)
-	m.expireEntries(slot, rec)
-	m.failLostChildren(slot, rec)
+func (d durableTask) suspend(m *Machine, outcome *Outcome) {
+	m.touch(d.slot, d.rec)
+	d.expireEntries(m)
+	d.failLostChildren(m)
 
-	m.leave(slot, rec)
-	m.clearLostLeases(rec)
-	m.setShielded(rec, outcome.Shielded)
-	extra := m.tasks.extend(rec)
+	m.leave(d.slot, d.rec)
+	m.clearLostLeases(d.rec)
+	d.setShielded(m, outcome.Shielded)
+	extra := m.tasks.extend(d.rec)
 	extra.attempt--
 	extra.deaths = 0
 	extra.expires = 0
 
 	// The entries may have ended since the worker last saw them.
-	journal := m.journalOf(rec)
+	journal := m.journalOf(d.rec)
 	numbers := slices.Sorted(slices.Values(outcome.Await))
 	numbers = slices.Compact(numbers)
 	awaited := journal.pendingAmong(numbers)
@@ -50,21 +50,21 @@ func (m *Machine) suspendTask(slot slot, rec *record, outcome *Outcome) {
 	if len(awaited) == 0 || (outcome.First && someEnded) {
 		// placeBegun queues the task as work in progress; see begun_first.go.
 		if journal.isAnswered(numbers, extra.started) {
-			m.placeBegun(rec)
+			m.placeBegun(d.rec)
 		} else {
-			m.placeLast(rec)
+			m.placeLast(d.rec)
 		}
-		m.transit(slot, rec, Pending)
+		m.transit(d.slot, d.rec, Pending)
 		return
 	}
 
 	// A graceful cancellation asks the handler to stop and to undo its work. It ends the wait at
 	// once, unless the handler has shielded the wait from cancellation.
 	if !outcome.Shielded {
-		interrupted := m.interruptWait(slot, rec, numbers)
+		interrupted := d.interruptWait(m, numbers)
 		if interrupted {
-			m.placeLast(rec)
-			m.transit(slot, rec, Pending)
+			m.placeLast(d.rec)
+			m.transit(d.slot, d.rec, Pending)
 			return
 		}
 	}
@@ -72,9 +72,9 @@ func (m *Machine) suspendTask(slot slot, rec *record, outcome *Outcome) {
 	journal.markAwaited(awaited, outcome.First)
 	extra.reason, extra.at = journal.waitsFor()
 	if extra.reason == ReasonSleeping {
-		m.transit(slot, rec, Scheduled)
+		m.transit(d.slot, d.rec, Scheduled)
 	} else {
-		m.transit(slot, rec, Blocked)
+		m.transit(d.slot, d.rec, Blocked)
 	}
 }
 
@@ -110,12 +110,12 @@ func (j journal) markAwaited(entries []entry, anyOne bool) {
 
 // interruptWait delivers a requested cancellation to the entries that a task is about to wait for,
 // and reports whether it did.
-func (m *Machine) interruptWait(slot slot, rec *record, sorted []uint32) bool {
-	numbers := m.toInterrupt(rec, sorted)
+func (d durableTask) interruptWait(m *Machine, sorted []uint32) bool {
+	numbers := m.toInterrupt(d.rec, sorted)
 	if len(numbers) == 0 {
 		return false
 	}
-	m.interrupt(slot, rec, numbers)
+	d.interrupt(m, numbers)
 	return true
 }
 
@@ -161,23 +161,23 @@ func (j journal) waitsFor() (why Reason, at Time) {
 
 // endSuspension clears a task's awaited flags and its reason. It is called when a suspended task
 // leaves its state.
-func (m *Machine) endSuspension(rec *record) {
-	journal := m.journalOf(rec)
+func (d durableTask) endSuspension(m *Machine) {
+	journal := m.journalOf(d.rec)
 	for _, e := range journal.all() {
 		e[entryFlags] &^= entryAwaited
 	}
 	journal.set(journalRemaining, 0)
-	m.tasks.extend(rec).reason = NoReason
+	m.tasks.extend(d.rec).reason = NoReason
 }
 
 // finishEntry ends the pending entry at an offset, and returns the new journal. The caller calls
 // resumeIfReady afterwards.
-func (m *Machine) finishEntry(
-	slot slot, rec *record, j journal, offset int, state EntryState, value []byte,
+func (d durableTask) finishEntry(
+	m *Machine, j journal, offset int, state EntryState, value []byte,
 ) journal {
-	m.touch(slot, rec)
+	m.touch(d.slot, d.rec)
 	pending := j.at(offset)
-	progress := j.countEnd(rec, pending, state)
+	progress := j.countEnd(d.rec, pending, state)
 
 	// The deadline may be noticed late, and the end time decides the winner of a race.
 	ended := m.now
@@ -187,12 +187,12 @@ func (m *Machine) finishEntry(
 
 	// setEntry clears the flag of undoChildFailure, which must last until the lease ends.
 	reopened := pending[entryFlags] & entryReopened
-	j = m.setEntry(rec, j, offset, state, ended, value)
+	j = d.setEntry(m, j, offset, state, ended, value)
 	j.at(offset)[entryFlags] |= reopened
 
 	if progress && m.level >= LevelStepRules {
-		m.noteProgress(slot, rec, j.at(offset).kind())
-		return m.journalOf(rec) // noteProgress may have moved it
+		d.noteProgress(m, j.at(offset).kind())
+		return m.journalOf(d.rec) // noteProgress may have moved it
 	}
 	return j
 }
@@ -213,19 +213,19 @@ func (j journal) countEnd(rec *record, e entry, state EntryState) (progress bool
 }
 
 // isProgress reports whether the entry's ending in a state restarts the task's count of failures;
-// see Machine.noteProgress.
+// see durableTask.noteProgress.
 func (e entry) isProgress(state EntryState) bool {
 	return state == EntryDone && !e.isBackoff()
 }
 
 // finishEntries passes each pending entry to outcome, and ends the entry with the returned state
 // and error text, unless that state is EntryPending. It then decides the races that this affects.
-func (m *Machine) finishEntries(slot slot, rec *record, outcome func(entry) (EntryState, string)) {
+func (d durableTask) finishEntries(m *Machine, outcome func(entry) (EntryState, string)) {
 	changed := false
 	hasOpenRace := false
 
 	// Ending an entry can resize the journal, so this loop cannot use journal.all.
-	journal := m.journalOf(rec)
+	journal := m.journalOf(d.rec)
 	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
 		e := journal.at(offset)
 		if e.state() != EntryPending {
@@ -237,22 +237,22 @@ func (m *Machine) finishEntries(slot slot, rec *record, outcome func(entry) (Ent
 
 		state, text := outcome(e)
 		if state != EntryPending {
-			journal = m.finishEntry(slot, rec, journal, offset, state, []byte(text))
+			journal = d.finishEntry(m, journal, offset, state, []byte(text))
 			changed = true
 		}
 	}
 
 	if changed && hasOpenRace {
-		m.decideRaces(slot, rec)
+		d.decideRaces(m)
 	}
 }
 
 // expireEntries decides races, and ends the entries whose deadlines have passed. Only watched
 // entries have a timer, so the others are checked whenever their state matters.
-func (m *Machine) expireEntries(slot slot, rec *record) {
+func (d durableTask) expireEntries(m *Machine) {
 	anyDue := false
 	hasOpenRace := false
-	for _, e := range m.journalOf(rec).all() {
+	for _, e := range m.journalOf(d.rec).all() {
 		if e.state() == EntryPending {
 			anyDue = anyDue || e.endBy(m.now) != 0
 			hasOpenRace = hasOpenRace || e.kind() == EntryRace
@@ -261,12 +261,12 @@ func (m *Machine) expireEntries(slot slot, rec *record) {
 
 	// Races come first, so that a loser is cancelled even if its deadline has passed since.
 	if hasOpenRace {
-		m.decideRaces(slot, rec)
+		d.decideRaces(m)
 	}
 	if !anyDue {
 		return
 	}
-	m.finishEntries(slot, rec, func(e entry) (EntryState, string) {
+	d.finishEntries(m, func(e entry) (EntryState, string) {
 		if e.endBy(m.now) == 0 {
 			return EntryPending, ""
 		}
@@ -287,40 +287,40 @@ func (e entry) atDeadline() (EntryState, string) {
 }
 
 // isWaitOver reports whether a task is suspended, and enough of its entries have finished.
-func (m *Machine) isWaitOver(rec *record) bool {
-	return m.isSuspended(rec) && m.journalOf(rec).get(journalRemaining) == 0
+func (d durableTask) isWaitOver(m *Machine) bool {
+	return m.isSuspended(d.rec) && m.journalOf(d.rec).get(journalRemaining) == 0
 }
 
 // resumeIfReady makes a suspended task pending if enough entries have finished, and otherwise
 // updates its reason and timer.
-func (m *Machine) resumeIfReady(slot slot, rec *record) {
+func (d durableTask) resumeIfReady(m *Machine) {
 	switch {
-	case m.isWaitOver(rec):
-		m.toPending(slot, rec)
-	case m.isSuspended(rec):
-		m.touch(slot, rec)
-		extra := m.tasks.extend(rec)
-		extra.reason, extra.at = m.journalOf(rec).waitsFor()
-		m.timers.set(slot, m.deadline(rec))
+	case d.isWaitOver(m):
+		m.toPending(d.slot, d.rec)
+	case m.isSuspended(d.rec):
+		m.touch(d.slot, d.rec)
+		extra := m.tasks.extend(d.rec)
+		extra.reason, extra.at = m.journalOf(d.rec).waitsFor()
+		m.timers.set(d.slot, m.deadline(d.rec))
 	}
 }
 
 // resumeAnswered is resumeIfReady after a signal or the end of a child. The task then resumes as
 // work in progress (begun_first.go), unless timedOut says that a deadline had already ended the
 // wait.
-func (m *Machine) resumeAnswered(slot slot, rec *record, timedOut bool) {
-	if m.isWaitOver(rec) && !timedOut {
-		m.toBegun(slot, rec)
+func (d durableTask) resumeAnswered(m *Machine, timedOut bool) {
+	if d.isWaitOver(m) && !timedOut {
+		m.toBegun(d.slot, d.rec)
 		return
 	}
-	m.resumeIfReady(slot, rec)
+	d.resumeIfReady(m)
 }
 
 // rescheduleSleep moves the end of the sleeps that a suspended task waits for. A task that waits
 // for no sleep is refused, unless c.KeepTime is set.
-func (m *Machine) rescheduleSleep(slot slot, rec *record, c *Reschedule) Code {
+func (d durableTask) rescheduleSleep(m *Machine, c *Reschedule) Code {
 	var sleeps []entry
-	for e := range m.journalOf(rec).watched() {
+	for e := range m.journalOf(d.rec).watched() {
 		if e.kind() == EntrySleep {
 			sleeps = append(sleeps, e)
 		}
@@ -329,9 +329,9 @@ func (m *Machine) rescheduleSleep(slot slot, rec *record, c *Reschedule) Code {
 		return TaskSuspended
 	}
 
-	m.touch(slot, rec)
+	m.touch(d.slot, d.rec)
 	if c.Priority != KeepPriority {
-		m.setPriority(slot, rec, c.Priority)
+		m.setPriority(d.slot, d.rec, c.Priority)
 	}
 	if c.KeepTime {
 		return OK
@@ -347,7 +347,7 @@ func (m *Machine) rescheduleSleep(slot slot, rec *record, c *Reschedule) Code {
 		sleep.setMark(mark)
 	}
 
-	m.expireEntries(slot, rec)
-	m.resumeIfReady(slot, rec)
+	d.expireEntries(m)
+	d.resumeIfReady(m)
 	return OK
 }

@@ -66,7 +66,8 @@ func (c *WriteJournal) apply(m *Machine) Result {
 			continue
 		}
 
-		entry, code := m.applyWrite(slot, rec, write)
+		writer := durable(slot, rec)
+		entry, code := writer.applyWrite(m, write)
 		item.Code = code
 
 		// Record that the worker has been told of the message that this wait or race has received.
@@ -75,10 +76,10 @@ func (c *WriteJournal) apply(m *Machine) Result {
 		}
 
 		if m.wantResults && entry != nil {
-			result.Written[i] = m.writtenEntry(rec, entry, write)
+			result.Written[i] = writer.writtenEntry(m, entry, write)
 		}
 		if result.Notes != nil {
-			result.Notes[i] = m.writeNotes(rec, entry, write)
+			result.Notes[i] = writer.writeNotes(m, entry, write)
 		}
 	}
 	return result
@@ -107,12 +108,12 @@ type change struct {
 }
 
 // applyWrite applies one write of the lease holder, and returns its entry.
-func (m *Machine) applyWrite(slot slot, rec *record, write *JournalWrite) (entry, Code) {
+func (d durableTask) applyWrite(m *Machine, write *JournalWrite) (entry, Code) {
 	if !write.valid() || (write.UsesStepRules() && m.level < write.level()) {
 		return nil, Invalid
 	}
 
-	journal := m.journalOf(rec)
+	journal := m.journalOf(d.rec)
 	change := change{JournalWrite: write, forget: slices.Sorted(slices.Values(write.Forget))}
 	if write.Interrupt && m.level >= LevelRun {
 		// The entries in Cancel are interrupted along with the step, instead of being cancelled.
@@ -134,22 +135,22 @@ func (m *Machine) applyWrite(slot slot, rec *record, write *JournalWrite) (entry
 	}
 
 	switch {
-	case write.Interrupt && change.old == nil && !m.interruptsStep(rec, &change):
+	case write.Interrupt && change.old == nil && !d.interruptsStep(m, &change):
 		// The cancellation is not delivered at this step, so no entry is added.
-		m.updateExistingEntries(slot, rec, change.onlyConfirmations())
+		d.updateExistingEntries(m, change.onlyConfirmations())
 		return nil, OK
 
 	case write.Kind == NoEntry:
-		m.updateExistingEntries(slot, rec, &change)
+		d.updateExistingEntries(m, &change)
 		return nil, OK
 
 	case change.old == nil || change.overwritesCheckpoint():
-		return m.createEntry(slot, rec, &change)
+		return d.createEntry(m, &change)
 
 	default:
 		// The entry exists: the handler is running again, or the write is a retry.
-		m.updateExistingEntries(slot, rec, &change)
-		return m.reachAgain(slot, rec, write), Existing
+		d.updateExistingEntries(m, &change)
+		return d.reachAgain(m, write), Existing
 	}
 }
 
@@ -208,24 +209,24 @@ func (c *change) alsoForget(entries ...entry) {
 // reachAgain returns the current state of an existing entry that a write has named. A signal that
 // arrived before the handler asked for it has an entry without a position. Such an entry gets the
 // next position here, and counts as progress.
-func (m *Machine) reachAgain(slot slot, rec *record, write *JournalWrite) entry {
+func (d durableTask) reachAgain(m *Machine, write *JournalWrite) entry {
 	// Not every deadline has a timer, so the entry may be overdue and still pending.
-	m.expireEntries(slot, rec)
+	d.expireEntries(m)
 
-	journal := m.journalOf(rec)
+	journal := m.journalOf(d.rec)
 	offset, entry := journal.findByName(write.Kind, write.Name)
 	arrivedEarly := entry != nil && entry.position() == 0
 	if arrivedEarly && journal.get(journalLastNumber) < math.MaxUint32 {
 		journal.add(journalLastNumber, 1)
 		journal.markReached(entry)
-		m.noteProgress(slot, rec, write.Kind)
-		return m.journalOf(rec).at(offset) // noteProgress may have moved the journal
+		d.noteProgress(m, write.Kind)
+		return m.journalOf(d.rec).at(offset) // noteProgress may have moved the journal
 	}
 	return entry
 }
 
 // createEntry applies a write that adds or overwrites an entry.
-func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Code) {
+func (d durableTask) createEntry(m *Machine, change *change) (entry, Code) {
 	// A checkpoint that forgets other entries ends an iteration of a loop. This must be determined
 	// before the overwritten checkpoint is added to change.forget.
 	endsIteration := change.Kind == EntryCheckpoint && len(change.forget) > 0
@@ -241,25 +242,25 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 	}
 
 	// This is the last point at which the write can be refused.
-	child, code := m.admitEntry(rec, change)
+	child, code := d.admitEntry(m, change)
 	if code != OK {
 		return nil, code
 	}
 
-	m.updateExistingEntries(slot, rec, change)
+	d.updateExistingEntries(m, change)
 	if len(change.shortLists) > 0 {
-		m.shortenRaces(rec, change.shortLists)
+		d.shortenRaces(m, change.shortLists)
 	}
 	if change.changesValue {
 		// A worker that does not list its confirmations may have based this write on a child's
 		// failure that was undone during its lease. That failure must then stand after all.
 		if !change.ConfirmsFailures {
-			m.settleUndone(rec, true /* restore */)
+			d.settleUndone(m, true /* restore */)
 		}
-		m.trackRepeatedSaves(rec, repeated)
+		d.trackRepeatedSaves(m, repeated)
 	}
 
-	journal, offset := m.addEntry(rec, change.JournalWrite, revision, child)
+	journal, offset := d.addEntry(m, change.JournalWrite, revision, child)
 	entry := journal.at(offset)
 
 	// A new entry or a save marks how far the handler has got. An entry that replaces another one
@@ -274,13 +275,13 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 	// Notify the observers of events, the session, and any bulk retry that uses this task as a canary
 	// to decide whether to continue.
 	if change.Kind == EntryCheckpoint {
-		m.emitCheckpoint(rec)
+		m.emitCheckpoint(d.rec)
 	}
 	if change.Kind == EntryStep && change.Failed {
-		m.noteSessionFailure(rec)
+		m.noteSessionFailure(d.rec)
 	}
 	if change.Reopen == ReopenByOperator { // the step has used its own attempts
-		m.failCanary(rec, canaryStepFailed)
+		m.failCanary(d.rec, canaryStepFailed)
 	}
 
 	// Saving an unchanged value is not progress, and has no further consequences.
@@ -289,29 +290,29 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 	}
 	journal.setTime(journalWrittenAt, m.now)
 	if !change.ConfirmsFailures {
-		journal.setTime(journalWriterStart, m.tasks.extra(rec).started)
+		journal.setTime(journalWriterStart, m.tasks.extra(d.rec).started)
 	}
-	m.updateAttemptCounts(slot, rec, change, entry, endsIteration)
-	return m.applyConsequences(slot, rec, change, offset), OK
+	d.updateAttemptCounts(m, change, entry, endsIteration)
+	return d.applyConsequences(m, change, offset), OK
 }
 
 // updateAttemptCounts updates a task's counts of attempts and failures for an entry that is new or
 // has a new value. endsIteration means that the entry is a checkpoint that forgets other entries.
-func (m *Machine) updateAttemptCounts(
-	slot slot, rec *record, change *change, entry entry, endsIteration bool,
+func (d durableTask) updateAttemptCounts(
+	m *Machine, change *change, entry entry, endsIteration bool,
 ) {
 	switch {
 	case endsIteration:
 		// Reset the counters, or occasional failures would add up and end a task that loops
 		// indefinitely.
-		m.tasks.extend(rec).attempt = 1
-		m.resetFailures(rec)
-		m.setBaseline(rec, 0)
-		m.updateSummary(slot, rec, rec.state)
+		m.tasks.extend(d.rec).attempt = 1
+		m.resetFailures(d.rec)
+		d.setBaseline(m, 0)
+		m.updateSummary(d.slot, d.rec, d.rec.state)
 	case entry.isProgress(entry.state()) || entry.child() != 0:
-		m.noteProgress(slot, rec, change.Kind)
+		d.noteProgress(m, change.Kind)
 	case change.Attempt != 0:
-		m.recordStepAttempt(slot, rec, change.JournalWrite)
+		d.recordStepAttempt(m, change.JournalWrite)
 	}
 }
 
@@ -331,23 +332,23 @@ func (c *change) repeatsSave() bool {
 // saves, which madeProgress does not count. repeated says whether the coming change is one.
 // trackRepeatedSaves must precede each change by the lease holder, because it examines the journal
 // as it was before.
-func (m *Machine) trackRepeatedSaves(rec *record, repeated bool) {
+func (d durableTask) trackRepeatedSaves(m *Machine, repeated bool) {
 	if m.level < levelRepeatedSaves {
 		return
 	}
 
-	steps := m.stepStateOf(rec)
-	onlyRepeated := repeated && !m.madeProgress(rec)
+	steps := m.stepStateOf(d.rec)
+	onlyRepeated := repeated && !m.madeProgress(d.rec)
 	if steps.onlyRepeatedSaves != onlyRepeated {
 		steps.onlyRepeatedSaves = onlyRepeated
-		m.setStepState(rec, &steps)
+		d.setStepState(m, &steps)
 	}
 }
 
 // admitEntry checks that a new entry is valid and within the journal's limits. For a child entry,
 // it also enqueues the child task and returns the result of that.
-func (m *Machine) admitEntry(rec *record, change *change) (child Item, code Code) {
-	journal := m.journalOf(rec)
+func (d durableTask) admitEntry(m *Machine, change *change) (child Item, code Code) {
+	journal := m.journalOf(d.rec)
 	size := entryHeader + len(change.Name) + extensionSize(len(change.extension(journal)))
 	valueSize := len(change.Value) + len(change.Detail)
 	if change.Kind == EntryRace && m.level >= levelShortRaces {
@@ -359,14 +360,14 @@ func (m *Machine) admitEntry(rec *record, change *change) (child Item, code Code
 	switch {
 	case change.Kind == EntryRace && !journal.admitsRace(change.Candidates):
 		return child, Invalid
-	case !m.usageAfter(journal, change).fitsSizes(&m.bounds, size, valueSize):
+	case !change.usageAfter(m, journal).fitsSizes(&m.bounds, size, valueSize):
 		return child, JournalFull
 	case change.Kind != EntryChild:
 		return child, OK
 	}
 
 	// The child comes last, because the write must not be refused once the child exists.
-	child = m.spawn(rec, change.Name, change.Child)
+	child = d.spawn(m, change.Name, change.Child)
 	if child.Code != OK && child.Code != UniqueTaken {
 		return child, child.Code
 	}
@@ -374,40 +375,40 @@ func (m *Machine) admitEntry(rec *record, change *change) (child Item, code Code
 	// Replacing an earlier child through its unique key changes the journal, so the entries to
 	// confirm are looked up again.
 	if len(change.Confirm) > 0 {
-		change.confirm, _ = m.journalOf(rec).toConfirm(change.Confirm)
+		change.confirm, _ = m.journalOf(d.rec).toConfirm(change.Confirm)
 	}
 	return child, OK
 }
 
 // applyConsequences applies the consequences of the new entry at an offset, and returns the entry
 // as it is afterwards.
-func (m *Machine) applyConsequences(slot slot, rec *record, change *change, offset int) entry {
+func (d durableTask) applyConsequences(m *Machine, change *change, offset int) entry {
 	moved := false // whether the entry's offset may have changed
 	switch {
 	case len(change.interrupted) > 0:
 		// Entries are interrupted along with the step.
-		m.interrupt(slot, rec, m.journalOf(rec).interruptibleOf(change.interrupted))
+		d.interrupt(m, m.journalOf(d.rec).interruptibleOf(change.interrupted))
 		moved = true
 
 	case change.Interrupt:
 		// Only the step is interrupted.
-		m.noteDelivery(rec)
+		d.noteDelivery(m)
 
 	case change.Kind == EntryRace:
 		// One of the candidates may already have won the new race.
-		m.expireEntries(slot, rec)
+		d.expireEntries(m)
 		moved = true
 
 	case change.Kind == EntrySignal && m.level >= LevelStepRules:
 		// A message may already be in the mailbox that the new entry waits on.
-		moved = m.match(slot, rec, cmp.Or(change.Mailbox, change.Name))
+		moved = d.match(m, cmp.Or(change.Mailbox, change.Name))
 	}
 
 	if moved {
-		_, entry := m.journalOf(rec).findByName(change.Kind, change.Name)
+		_, entry := m.journalOf(d.rec).findByName(change.Kind, change.Name)
 		return entry
 	}
-	return m.journalOf(rec).at(offset)
+	return m.journalOf(d.rec).at(offset)
 }
 
 // markReached records that the handler has reached e. It sets the position of e to the highest
@@ -495,17 +496,17 @@ func containsSorted(sorted []uint32, number uint32) bool {
 // usageAfter returns how much of its limits a journal uses once the write has removed entries.
 // Messages stay in the journal. A signal entry that is both cancelled and forgotten returns its
 // message to the mailbox, so that entry is not counted as freed either.
-func (m *Machine) usageAfter(journal journal, change *change) journalUsage {
+func (c *change) usageAfter(m *Machine, journal journal) journalUsage {
 	usage := journal.usage()
-	if len(change.forget) == 0 {
+	if len(c.forget) == 0 {
 		return usage
 	}
 
-	cancel := slices.Sorted(slices.Values(change.Cancel))
+	cancel := slices.Sorted(slices.Values(c.Cancel))
 	for _, entry := range journal.all() {
 		returnsMessage := m.level >= LevelStepRules &&
 			entry.isReceived() && containsSorted(cancel, entry.number())
-		if change.removes(entry) && !returnsMessage {
+		if c.removes(entry) && !returnsMessage {
 			usage.remove(entry)
 		}
 	}
@@ -519,8 +520,8 @@ func (c *change) removes(e entry) bool {
 
 // addEntry appends the entry of a write that admitEntry has accepted, and returns the journal and
 // the entry's offset.
-func (m *Machine) addEntry(
-	rec *record, write *JournalWrite, revision uint64, child Item,
+func (d durableTask) addEntry(
+	m *Machine, write *JournalWrite, revision uint64, child Item,
 ) (journal, int) {
 	started := m.now
 	state := EntryDone
@@ -534,7 +535,7 @@ func (m *Machine) addEntry(
 	switch write.Kind {
 	case EntryStep:
 		// The worker reports only a duration. The step cannot have started before the lease did.
-		started = max(m.now-write.Duration, m.tasks.extra(rec).started)
+		started = max(m.now-write.Duration, m.tasks.extra(d.rec).started)
 		if write.Failed {
 			state = EntryFailed
 			mark = write.failureMark()
@@ -576,10 +577,10 @@ func (m *Machine) addEntry(
 		ref = uint64(b2i(write.Keep))
 	}
 
-	extension := write.extension(m.journalOf(rec))
-	journal, offset := m.appendEntry(rec, write.Kind, write.Name, started, ref, extension)
+	extension := write.extension(m.journalOf(d.rec))
+	journal, offset := d.appendEntry(m, write.Kind, write.Name, started, ref, extension)
 	if state != EntryPending {
-		journal = m.setEntry(rec, journal, offset, state, m.now, value)
+		journal = d.setEntry(m, journal, offset, state, m.now, value)
 		entry := journal.at(offset)
 		entry.setMark(mark)
 		if write.Reopen == ReopenAlways {
@@ -595,8 +596,8 @@ func (m *Machine) addEntry(
 // updateExistingEntries makes a write's changes to existing entries: it confirms, cancels and then
 // removes them. The caller must not refuse the write afterwards. Unknown entry numbers are ignored,
 // because the write may be a retry whose first try has removed those entries.
-func (m *Machine) updateExistingEntries(slot slot, rec *record, change *change) {
-	m.touch(slot, rec)
+func (d durableTask) updateExistingEntries(m *Machine, change *change) {
+	m.touch(d.slot, d.rec)
 	for _, e := range change.confirm {
 		e.setMark(markConfirmed)
 	}
@@ -610,7 +611,7 @@ func (m *Machine) updateExistingEntries(slot slot, rec *record, change *change) 
 	// A checkpoint with a new value shows that the handler is advancing, so the entries that follow
 	// count as progress again.
 	if change.Kind == EntryCheckpoint && change.changesValue {
-		m.setMayRepeatEntries(slot, rec, false /* repeats */)
+		d.setMayRepeatEntries(m, false /* repeats */)
 	}
 
 	if len(change.Cancel) == 0 && len(change.forget) == 0 {
@@ -619,10 +620,10 @@ func (m *Machine) updateExistingEntries(slot slot, rec *record, change *change) 
 
 	// Entries are cancelled before they are removed, so that their children are cancelled and their
 	// messages are collected. The messages then return to their mailboxes.
-	returns := m.cancelEntries(slot, rec, change)
+	returns := d.cancelEntries(m, change)
 	forgot := false // whether an entry other than the overwritten one was removed
 	if len(change.forget) > 0 {
-		m.removeEntries(rec, func(entry entry) bool {
+		d.removeEntries(m, func(entry entry) bool {
 			removed := change.removes(entry)
 			if removed && entry.number() != overwritten {
 				forgot = true
@@ -630,23 +631,23 @@ func (m *Machine) updateExistingEntries(slot slot, rec *record, change *change) 
 			return removed
 		})
 	}
-	returns.deliver(slot)
+	returns.deliver()
 
 	// Steps that reuse the forgotten names need new idempotency keys.
 	if forgot && change.forgetsPrefix() {
-		m.nextIteration(rec, change.ForgetPrefix)
+		d.nextIteration(m, change.ForgetPrefix)
 	}
 
 	// The checkpoint has forgotten entries but kept its value. The handler may thus repeat the same
 	// work, so the entries that follow must not count as progress.
 	if forgot && change.Kind == EntryCheckpoint && !change.changesValue {
-		m.setMayRepeatEntries(slot, rec, true /* repeats */)
+		d.setMayRepeatEntries(m, true /* repeats */)
 	}
 }
 
 // cancelEntries cancels the entries that a write lists, and returns the messages that they had
 // received.
-func (m *Machine) cancelEntries(slot slot, rec *record, change *change) returns {
+func (d durableTask) cancelEntries(m *Machine, change *change) returns {
 	if len(change.Cancel) == 0 {
 		return returns{}
 	}
@@ -655,20 +656,20 @@ func (m *Machine) cancelEntries(slot slot, rec *record, change *change) returns 
 	// A candidate whose deadline has passed may have won its race, so races are decided before any
 	// candidate is cancelled.
 	if m.level >= LevelStepRules {
-		m.decideRaces(slot, rec)
+		d.decideRaces(m)
 	}
-	m.finishEntries(slot, rec, func(e entry) (EntryState, string) {
+	d.finishEntries(m, func(e entry) (EntryState, string) {
 		if !containsSorted(cancel, e.number()) {
 			return EntryPending, ""
 		}
-		m.abandon(rec, e)
+		m.journals.abandon(m, d.rec, e)
 		return EntryCancelled, ""
 	})
 
 	// Take back the messages that the listed signal entries have received. Taking one can resize the
 	// journal, so this loop cannot use journal.all.
-	journal := m.journalOf(rec)
-	returns := m.newReturns(rec)
+	journal := m.journalOf(d.rec)
+	returns := d.newReturns(m)
 	if m.level < LevelStepRules {
 		return returns
 	}
@@ -682,30 +683,30 @@ func (m *Machine) cancelEntries(slot slot, rec *record, change *change) returns 
 }
 
 // writeNotes returns the WriteNotes for the result of a write. entry is nil if the write has none.
-func (m *Machine) writeNotes(rec *record, entry entry, write *JournalWrite) WriteNotes {
-	steps := m.stepStateOf(rec)
+func (d durableTask) writeNotes(m *Machine, entry entry, write *JournalWrite) WriteNotes {
+	steps := m.stepStateOf(d.rec)
 	notes := WriteNotes{
 		CancelRequested: steps.cancel.awaitsDelivery(),
-		AttemptsLeft:    m.attemptsLeft(rec),
+		AttemptsLeft:    m.attemptsLeft(d.rec),
 	}
 	if write.forgetsPrefix() {
 		notes.Iteration = steps.iterations.of(write.ForgetPrefix)
 	}
 	if entry != nil {
-		notes.Candidates = m.raceResult(rec, entry)
+		notes.Candidates = d.raceResult(m, entry)
 	}
 	return notes
 }
 
 // writtenEntry copies an entry for the result of a write. It omits a value that the writer already
 // has.
-func (m *Machine) writtenEntry(rec *record, entry entry, write *JournalWrite) JournalEntry {
-	out := m.journalOf(rec).view(entry)
+func (d durableTask) writtenEntry(m *Machine, entry entry, write *JournalWrite) JournalEntry {
+	out := m.journalOf(d.rec).view(entry)
 	if entry.state() != EntryFailed && entry.valueLen() > 0 && entry.hasValue(write.Value) {
 		out.Omitted = true
 		return out
 	}
-	m.copyValue(&out, rec.id, entry)
+	m.journals.copyValue(m, &out, d.rec.id, entry)
 	return out
 }
 

@@ -7,69 +7,10 @@ import (
 	"strings"
 )
 
-// This file has the read API for holds (hold.go), which keep tasks from being leased, and for fair
-// keys, which group the tasks of a queue, for example by customer. The results are copies.
+// This file has the read API for fair keys, which group the tasks of a queue, for example by
+// customer. The results are copies.
 //
 // A fair key's controls are its hold, its own limits and its circuit breaker.
-
-// HoldOn returns the hold that covers a pending, scheduled or blocked task. If several do, it
-// returns the one that ends last.
-func (v View) HoldOn(id ID) (last ActiveHold, held bool) {
-	slot := v.m.index.get(id)
-	if slot == 0 || !waits(v.m.tasks.at(slot).state) {
-		return ActiveHold{}, false
-	}
-
-	rec := v.m.tasks.at(slot)
-	queue := v.m.queueOf(rec)
-	targets := [...]HoldTarget{
-		{Scope: HoldKey, Name: v.m.keysOf(rec).fairKey},
-		{Scope: HoldKind, Name: v.m.kindOf(rec)},
-		{Scope: HoldQueue},
-	}
-	for _, target := range targets {
-		hold := queue.holds.get(target)
-		if hold == nil {
-			continue
-		}
-		if !held || hold.end() > last.end() {
-			last = hold.ActiveHold
-			held = true
-		}
-	}
-	return last, held
-}
-
-// HoldOf returns the hold on a target.
-func (v View) HoldOf(queue string, target HoldTarget) (ActiveHold, bool) {
-	q := v.m.queueNames[queue]
-	if q == nil {
-		return ActiveHold{}, false
-	}
-	hold := q.holds.get(target)
-	if hold == nil {
-		return ActiveHold{}, false
-	}
-	return hold.ActiveHold, true
-}
-
-// QueueHolds returns the hold on a whole queue, and then those on its kinds by name.
-func (v View) QueueHolds(queue string) (list []ActiveHold) {
-	q := v.m.queueNames[queue]
-	if q == nil {
-		return nil
-	}
-
-	if hold := q.holds.get(HoldTarget{Scope: HoldQueue}); hold != nil {
-		list = append(list, hold.ActiveHold)
-	}
-	for hold := range q.holds.from(HoldTarget{Scope: HoldKind}) {
-		if hold.Target.Scope == HoldKind {
-			list = append(list, hold.ActiveHold)
-		}
-	}
-	return list
-}
 
 // heldCount returns the number of pending tasks that holds cover.
 func (q *queue) heldCount() uint64 {
@@ -231,7 +172,7 @@ func (v View) AdmitsControls(c Command, team Team, limit uint64) bool {
 	}
 
 	_, growth := creator.growth(v.m)
-	used := v.m.controlBytes - v.m.breakers.bytes
+	used := v.m.controlBytes - v.m.breakers.footprint()
 	if growth == 0 || uint64(used) < limit {
 		return true
 	}

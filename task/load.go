@@ -144,7 +144,7 @@ func (l *Loader) loadTask(loaded *LoadedTask) error {
 		if rec.state != DeadLetter {
 			unreachedSince = cold.unreached.Since
 		}
-		repaired, err := l.linkCold(rec, &cold, stored)
+		repaired, err := l.linkCold(slot, rec, &cold, stored)
 		if err != nil {
 			return err
 		}
@@ -218,7 +218,9 @@ func (l *Loader) allocTask(loaded *LoadedTask) (slot, *record) {
 
 // linkCold connects a loaded task to what its cold fields refer to, such as its parents, its
 // workflow and the values in its journal. It reports whether a repair has changed the task.
-func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed bool, err error) {
+func (l *Loader) linkCold(
+	slot slot, rec *record, cold *cold, stored *storedTask,
+) (changed bool, err error) {
 	m := l.m
 	m.setDispatchKeys(rec, m.dispatchKeysOf(cold))
 	m.addParentRefs(rec, cold.parents)
@@ -253,7 +255,7 @@ func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed 
 	// Set the alarm of a graceful cancellation, if there is one, and match the journal's entries with
 	// their stored values.
 	m.armCancellation(rec.id, cold.stepState().cancel)
-	lostValues, err := l.linkValues(rec)
+	lostValues, err := l.linkValues(slot, rec)
 	if err != nil {
 		return false, err
 	}
@@ -285,9 +287,7 @@ func (l *Loader) indexByState(slot slot, rec *record, stored *storedTask) error 
 		m.takeKey(m.queueOf(rec), key, rec.id, cold.windowEnd(rec.enqueued)-m.now)
 	}
 	if rec.state == DeadLetter && rec.hasFlag(flagJournal) {
-		if key := m.stepStateOf(rec).keptKey; len(key) > 0 {
-			m.keptKeys[uniqueKey(key)] = rec.id
-		}
+		m.journals.loadKeptKey(m, rec)
 	}
 	if rec.hasFlag(flagHoldsSingleton) {
 		singleton := m.singletonFor(m.queueOf(rec), m.keysOf(rec).singleton)

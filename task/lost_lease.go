@@ -37,7 +37,7 @@ func (m *Machine) loseLease(slot slot, rec *record) {
 		return
 	}
 	m.leave(slot, rec)
-	m.confirmStepFailures(slot, rec)
+	durable(slot, rec).confirmStepFailures(m)
 
 	cold := m.coldOf(rec)
 	cold.lostLeases++

@@ -310,7 +310,7 @@ func (w *needWalk) yieldSignal(cmd *Signal) {
 		PayloadBytes: uint64(len(cmd.Payload)),
 	}
 
-	switch id := m.recipient(cmd); {
+	switch id := cmd.recipient(m); {
 	case id == 0 && cmd.Start != nil:
 		task := *cmd.Start
 		task.Queue = cmd.Queue

@@ -1,10 +1,5 @@
 package task
 
-import (
-	"maps"
-	"slices"
-)
-
 // The state consists of records of many kinds, such as queues, sessions and schedules. Several
 // mechanisms must cover all of them:
 //
@@ -110,7 +105,7 @@ var recordKinds = [kindEnd]recordKind{
 	liveTasks: {
 		hash: hashLiveTasks,
 		busy: func(m *Machine) bool {
-			return len(m.cascades) > 0 || len(m.abandoned) > 0 || m.mayAdmitWaiters()
+			return len(m.cascades) > 0 || m.journals.hasAbandoned() || m.mayAdmitWaiters()
 		},
 		next: func(m *Machine) (Time, bool) {
 			timer, ok := m.timers.next()
@@ -298,62 +293,11 @@ var recordKinds = [kindEnd]recordKind{
 
 	KindAudit: auditRecords,
 
-	KindJournalValue: {
-		keyed:  true,
-		load:   (*Loader).value,
-		encode: func(m *Machine, b []byte, k recordKey) []byte { return m.appendValue(b, k.key) },
-		checks: []func(*checker){(*checker).journals},
-	},
+	KindJournalValue: journalValueRecords,
 
-	KindHold: {
-		keyed: true,
-		load: func(l *Loader, key, value []byte) error {
-			return l.m.holds.load(l.m, key, value)
-		},
-		encode: func(m *Machine, b []byte, k recordKey) []byte {
-			return m.holds.appendRecord(b, k.key)
-		},
-		dropQueue: func(m *Machine, q *queue) { q.dropControls(m) },
-		hashes:    func(m *Machine) *hashSum { return &m.holds.hashes },
-		next:      func(m *Machine) (Time, bool) { return m.holds.next() },
-		expire:    func(m *Machine) { m.holds.expire(m) },
-		footprint: func(m *Machine) Footprint {
-			return Footprint{Controls: uint64(m.controlBytes - m.breakers.bytes)} // includes the key limits
-		},
-		rewind: rewinder{
-			phase: rewindKeys,
-			listKeys: func(m *Machine) []uniqueKey {
-				return slices.Collect(maps.Keys(m.holds.byStored))
-			},
-			correctRecord: func(m *Machine, key uniqueKey) { m.holds.rewind(m, key) },
-		},
-		checks: []func(*checker){(*checker).holds},
-	},
+	KindHold: holdRecords,
 
-	KindBreaker: {
-		keyed: true,
-		load: func(l *Loader, key, value []byte) error {
-			return l.m.breakers.load(l.m, key, value)
-		},
-		encode: func(m *Machine, b []byte, k recordKey) []byte {
-			return m.breakers.appendRecord(b, k.key)
-		},
-		dropQueue: func(m *Machine, q *queue) { m.breakers.closeAll(m, q) },
-		hashes:    func(m *Machine) *hashSum { return &m.breakers.hashes },
-		next:      func(m *Machine) (Time, bool) { return m.breakers.next() },
-		expire:    func(m *Machine) { m.breakers.expire(m) },
-		footprint: func(m *Machine) Footprint {
-			return Footprint{Controls: uint64(m.breakers.bytes)}
-		},
-		rewind: rewinder{
-			phase: rewindKeys,
-			listKeys: func(m *Machine) []uniqueKey {
-				return slices.Collect(maps.Keys(m.breakers.byStored))
-			},
-			correctRecord: func(m *Machine, key uniqueKey) { m.breakers.rewind(m, key) },
-		},
-		checks: []func(*checker){(*checker).breakers},
-	},
+	KindBreaker: breakerRecords,
 
 	KindLostSession: {
 		load: func(l *Loader, key, value []byte) error {

@@ -26,9 +26,9 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 		b = append(b, tagRequestsEvicted)
 		b = appendInt(b, at)
 	}
-	if len(m.abandoned) > 0 {
+	if m.journals.hasAbandoned() {
 		b = append(b, tagAbandoned)
-		b = appendIDs(b, m.abandoned)
+		b = m.journals.appendAbandoned(b)
 	}
 
 	if timeline := m.timeline; timeline.ID != 0 {
@@ -115,7 +115,7 @@ func (m *Machine) readMetaTags(r *reader) {
 		case tagTimeRewind:
 			m.timeRewind.read(r)
 		case tagAbandoned:
-			m.abandoned = r.ids()
+			m.journals.readAbandoned(r)
 		case tagSuspension:
 			since := r.int()
 			why := r.string()

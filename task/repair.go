@@ -259,9 +259,9 @@ func (r *repair) repairSuspension(m *Machine, slot slot) {
 		return
 	}
 	remaining := m.journalOf(rec).get(journalRemaining)
-	m.failLostChildren(slot, rec)
+	durable(slot, rec).failLostChildren(m)
 	if m.journalOf(rec).get(journalRemaining) != remaining {
 		r.note("task %v has lost children, which count as failed", rec.id)
-		m.resumeIfReady(slot, rec)
+		durable(slot, rec).resumeIfReady(m)
 	}
 }

@@ -128,7 +128,7 @@ func (m *Machine) rewindTaskTimes(slot slot, rec *record) {
 
 	if steps := m.stepStateOf(rec); steps.cancel.At != 0 {
 		steps.cancel.At = shift.deadline(steps.cancel.At)
-		m.setStepState(rec, &steps)
+		durable(slot, rec).setStepState(m, &steps)
 		m.armCancellation(rec.id, steps.cancel)
 	}
 }
