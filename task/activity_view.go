@@ -40,7 +40,7 @@ func (v View) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueMeter
 		to = append(to, QueueMeter{
 			Number: n, Name: q.name, Live: q.live, Bytes: q.bytes, OldestAt: v.oldestEnqueueTime(q), Recent: q.history.next - q.history.first,
 			QueueTotals:  QueueTotals{Enqueued: q.enqueued, Completed: q.completed, Failures: q.failures},
-			HasUnreached: len(q.unreached.since) > 0, Held: q.heldCount(), OpenBreakers: q.breakers.open.len(),
+			HasUnreached: len(q.unreached.since) > 0, Held: q.heldCount(), OpenBreakers: q.breakers.open.Len(),
 		})
 		if t := q.timings; t != nil {
 			last := &to[len(to)-1]

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // alarm is a deadline other than a live task's timer, such as the time at which a finished workflow
@@ -37,8 +39,8 @@ const (
 	alarmCancel                     // id is a task whose graceful cancellation may be due
 )
 
-// before orders alarms by time, and breaks ties in the same way on every member.
-func (a *alarm) before(b *alarm) bool {
+// Before orders alarms by time, and breaks ties in the same way on every member.
+func (a *alarm) Before(b *alarm) bool {
 	return cmp.Or(
 		cmp.Compare(a.at, b.at),
 		cmp.Compare(a.kind, b.kind),
@@ -48,7 +50,7 @@ func (a *alarm) before(b *alarm) bool {
 }
 
 // alarms is a heap with the earliest alarm first.
-type alarms = heap[alarm, *alarm]
+type alarms = container.Heap[alarm, *alarm]
 
 // firedEarly reports whether an alarm that was set for the time at precedes its record's current
 // deadline. From LevelFeatures on, such an alarm counts as early even if both times have passed.
@@ -61,7 +63,7 @@ func (m *Machine) firedEarly(at, deadline Time) bool {
 // counts against the budget, not one that is obsolete or set again. Retention alarms never count.
 func (m *Machine) stepAlarms() {
 	for m.budget > 0 && len(m.alarms) > 0 && m.alarms[0].at <= m.now {
-		due := m.alarms.pop()
+		due := m.alarms.Pop()
 		counts := m.fireAlarm(due)
 		m.budget -= b2i(counts)
 	}
@@ -108,7 +110,7 @@ func (m *Machine) pruneAlarms() {
 
 	m.alarms = slices.DeleteFunc(m.alarms, m.isObsolete)
 	if len(m.alarms) < before {
-		m.alarms.rebuild()
+		m.alarms.Rebuild()
 	}
 	m.alarmsKept = len(m.alarms)
 }

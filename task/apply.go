@@ -150,12 +150,12 @@ func (m *Machine) applyToTasks(ids []ID, gone State, fn func(slot, *record) Code
 			items[i].Code = NotLive
 			continue
 		}
-		items[i].Code = fn(slot, m.tasks.at(slot))
+		items[i].Code = fn(slot, m.tasks.At(slot))
 
 		// Look the task up again, because fn may have freed its slot.
 		items[i].State = gone
 		if slot := m.index.get(id); slot != 0 {
-			items[i].State = m.tasks.at(slot).state
+			items[i].State = m.tasks.At(slot).state
 		}
 	}
 	return Result{Items: items}

@@ -38,10 +38,10 @@ func (c *checker) batches() {
 			c.report("batches", id, "its outcome disagrees with the list of failed batches")
 		}
 		c.expect("batches", id, "the number of indexed dead letters",
-			int64(batch.deadLetters.len()), int64(counted[id].DeadLetter))
+			int64(batch.deadLetters.Len()), int64(counted[id].DeadLetter))
 		if batch.schedule != 0 {
 			c.expect("batches", id, "the number of indexed unfinished tasks",
-				int64(batch.unfinished.len()), int64(counted[id].Unfinished()))
+				int64(batch.unfinished.Len()), int64(counted[id].Unfinished()))
 		}
 		if _, listed := slices.BinarySearch(table.order, id); !listed {
 			c.report("batches", id, "it isn't in the list of batches")
@@ -140,7 +140,7 @@ func (c *checker) waitersOf(queue *queue, waiting map[waiter]bool) {
 				waiter.kind, queue.name)
 		}
 		waiting[waiter] = true
-		if callback.waitsForSpace() && (next.batch == 0 || waiter.before(&next)) {
+		if callback.waitsForSpace() && (next.batch == 0 || waiter.Before(&next)) {
 			next = waiter
 		}
 	}

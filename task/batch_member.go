@@ -1,6 +1,10 @@
 package task
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/container"
+)
 
 // This file connects tasks with the batches (batch.go) that count them. A task becomes a member of
 // a batch in one of two ways:
@@ -40,7 +44,7 @@ func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
 	if slot == 0 || !returnsHolder {
 		return true
 	}
-	holder := m.tasks.at(slot)
+	holder := m.tasks.At(slot)
 	return holder.flags&flagJoined == 0 || len(m.coldOf(holder).joined) < maxJoined
 }
 
@@ -55,7 +59,7 @@ func (t *batchTable) join(m *Machine, batch ID, resp Item) Item {
 	if slot == 0 {
 		return resp
 	}
-	rec := m.tasks.at(slot)
+	rec := m.tasks.At(slot)
 	if m.isInBatch(rec, batch) {
 		return resp
 	}
@@ -106,7 +110,7 @@ func (m *Machine) batchesOf(rec *record) (ids []ID) {
 func (m *Machine) countBatches() map[ID]Counts {
 	counted := map[ID]Counts{}
 	m.index.after(0, func(slot slot) bool {
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		for _, id := range m.batchesOf(rec) {
 			counted[id] = counted[id].with(rec.state)
 		}
@@ -160,7 +164,7 @@ func (b *batch) count(m *Machine, member ID, from, to State) {
 }
 
 // indexFor returns the index for the members that are in a state, or nil.
-func (b *batch) indexFor(state State) *sortedSet[ID, ID] {
+func (b *batch) indexFor(state State) *container.SortedSet[ID, ID] {
 	switch {
 	case state == DeadLetter:
 		return &b.deadLetters
@@ -178,10 +182,10 @@ func (b *batch) indexMember(member ID, from, to State) {
 		return
 	}
 	if left != nil {
-		left.remove(member)
+		left.Remove(member)
 	}
 	if entered != nil {
-		entered.add(member, member)
+		entered.Add(member, member)
 	}
 }
 
@@ -191,7 +195,7 @@ func (t *batchTable) indexLoadedMembers(m *Machine) {
 		return
 	}
 	m.index.after(0, func(slot slot) bool {
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		for _, id := range m.batchesOf(rec) {
 			if batch := t.byID[id]; batch != nil {
 				batch.indexMember(rec.id, None, rec.state)
@@ -208,6 +212,6 @@ func (b *batch) acceptsFrom(m *Machine, by LeaseRef) bool {
 	if slot == 0 || b.cancelled {
 		return false
 	}
-	adder := m.tasks.at(slot)
+	adder := m.tasks.At(slot)
 	return m.heldUnder(adder, by.Token) && m.isInBatch(adder, b.id)
 }

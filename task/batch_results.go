@@ -44,8 +44,8 @@ type resultHold struct {
 // bySequence orders the heap of a history's holds, oldest first.
 type bySequence struct{}
 
-func (bySequence) less(a, b *resultHold) bool              { return a.sequence < b.sequence }
-func (bySequence) setPosition(hold *resultHold, place int) { hold.place = place }
+func (bySequence) Less(a, b *resultHold) bool              { return a.sequence < b.sequence }
+func (bySequence) SetPosition(hold *resultHold, place int) { hold.place = place }
 
 // oldestIsHeld reports whether an unfinished batch needs the history's oldest block.
 func (h *history) oldestIsHeld() bool {
@@ -87,7 +87,7 @@ func (t *batchTable) holdHistory(m *Machine, id ID, queue *queue) {
 
 	hold := &resultHold{queue: queue.number, sequence: next, before: next + 1}
 	batch.holds = slices.Insert(batch.holds, index, hold)
-	queue.history.holds.add(bySequence{}, hold)
+	queue.history.holds.Add(bySequence{}, hold)
 	t.size += resultHoldSize
 	batch.touch(m)
 }
@@ -106,7 +106,7 @@ func (b *batch) releaseResults(m *Machine) {
 		if hold.place == 0 || queue == m.tombstone {
 			continue // already released, or the queue has been deleted
 		}
-		queue.history.holds.remove(bySequence{}, hold.place-1)
+		queue.history.holds.Remove(bySequence{}, hold.place-1)
 		m.invalidateRetentionAlarm(queue)
 		m.enforceRetention(queue)
 	}
@@ -221,7 +221,7 @@ func (b *batch) linkLoaded(m *Machine) {
 		queue := m.queues[hold.queue]
 		hold.before = queue.history.next
 		if queue != m.tombstone && !b.isFinished() {
-			queue.history.holds.add(bySequence{}, hold)
+			queue.history.holds.Add(bySequence{}, hold)
 		}
 	}
 	b.finish(m)

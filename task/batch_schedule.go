@@ -3,6 +3,8 @@ package task
 import (
 	"cmp"
 	"iter"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // A batch remembers the schedule that created it, directly or through one of its tasks, so that the
@@ -13,7 +15,7 @@ import (
 // schedule of its tick, of the batch whose member or callback it is, or of the task that spawned it.
 func (t *batchTable) scheduleBehind(m *Machine, task ID) ID {
 	for slot := m.index.get(task); slot != 0; slot = m.index.get(task) {
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		cold := m.coldOf(rec)
 		if cold.tick.schedule != "" {
 			return m.schedules.idOfTick(m, cold.tick)
@@ -52,10 +54,10 @@ func (b *batch) indexesMembers() bool { return b.schedule != 0 }
 // MaxGraphTasks of each.
 func (b *batch) oldestMembers(m *Machine) iter.Seq[*record] {
 	return func(yield func(*record) bool) {
-		for _, members := range []*sortedSet[ID, ID]{&b.deadLetters, &b.unfinished} {
+		for _, members := range []*container.SortedSet[ID, ID]{&b.deadLetters, &b.unfinished} {
 			left := MaxGraphTasks
-			for id := range members.from(0) {
-				if !yield(m.tasks.at(m.index.get(id))) {
+			for id := range members.From(0) {
+				if !yield(m.tasks.At(m.index.get(id))) {
 					return
 				}
 				if left--; left == 0 {

@@ -140,7 +140,7 @@ func (v View) failureOfBatch(b *batch) BatchFailure {
 	if b.awaitsRetry() {
 		failure.Callback = CallbackSuccess
 		failure.DeadLetters = b.counts.DeadLetter
-		for id := range b.deadLetters.from(0) {
+		for id := range b.deadLetters.From(0) {
 			failure.Task = id
 			break
 		}
@@ -152,7 +152,7 @@ func (v View) failureOfBatch(b *batch) BatchFailure {
 	failedAt := callback.at
 	if callback.live {
 		failure.Task = callback.task
-		failedAt = v.m.tasks.extra(v.m.tasks.at(v.m.index.get(callback.task))).at
+		failedAt = v.m.tasks.extra(v.m.tasks.At(v.m.index.get(callback.task))).at
 	}
 	failure.At = max(failure.At, failedAt)
 	return failure
@@ -177,7 +177,7 @@ func (v View) FailedBatches() iter.Seq2[string, BatchFailure] {
 func (v View) queueOfFailure(b *batch, failure *BatchFailure) string {
 	var names []string
 	if slot := v.m.index.get(failure.Task); slot != 0 {
-		rec := v.m.tasks.at(slot)
+		rec := v.m.tasks.At(slot)
 		names = append(names, v.m.coldOf(rec).origin, v.m.queueOf(rec).name)
 	} else {
 		names = append(names, b.callbacks[failure.Callback].newTask().Queue)

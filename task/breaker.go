@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/rowlock/rowlock/internal/base/excerpt"
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // A circuit breaker keeps tasks from calling a service that is down. With QueueSettings.Breaker,
@@ -84,25 +85,25 @@ func (b *breaker) dueAt() Time {
 	return min(b.pausedUntil, b.idleAt())
 }
 
-// compare orders the breakers of a queue by name.
-func (b *breaker) compare(name string) int { return strings.Compare(b.name, name) }
+// Compare orders the breakers of a queue by name.
+func (b *breaker) Compare(name string) int { return strings.Compare(b.name, name) }
 
 // byDueTime orders breakers by dueAt, and breaks ties in the same way on every member.
 type byDueTime struct{}
 
-func (byDueTime) less(a, b *breaker) bool {
+func (byDueTime) Less(a, b *breaker) bool {
 	if a.dueAt() != b.dueAt() {
 		return a.dueAt() < b.dueAt()
 	}
-	return cmp.Or(cmp.Compare(a.queue, b.queue), a.compare(b.name)) < 0
+	return cmp.Or(cmp.Compare(a.queue, b.queue), a.Compare(b.name)) < 0
 }
 
-func (byDueTime) setPosition(breaker *breaker, place int) { breaker.place = uint32(place) }
+func (byDueTime) SetPosition(breaker *breaker, place int) { breaker.place = uint32(place) }
 
 // queueBreakers indexes the breakers of one queue. They all belong to its current BreakerMode.
 type queueBreakers struct {
-	all   sortedSet[string, *breaker]
-	open  sortedSet[string, *breaker]
+	all   container.SortedSet[string, *breaker]
+	open  container.SortedSet[string, *breaker]
 	since Time // when the mode was set, or 0 for BreakerOff
 	bytes int  // their part of queue.controlBytes
 }
@@ -112,7 +113,7 @@ func (q *queue) openBreaker(mode BreakerMode, name string) *breaker {
 	if q.settings.Breaker != mode {
 		return nil
 	}
-	return q.breakers.open.get(name)
+	return q.breakers.open.Get(name)
 }
 
 // breakerName returns the kind or fair key whose breaker covers a task, or false if none does.
@@ -133,10 +134,10 @@ func (m *Machine) breakerName(rec *record) (string, bool) {
 //
 // Invariant: byStored and due have every breaker, and queue.breakers has those of each queue.
 type breakerTable struct {
-	byStored map[uniqueKey]*breaker       // by key in the state file
-	due      indexed[*breaker, byDueTime] // a heap, earliest first
-	hashes   hashSum                      // the breakers' part of the state hash
-	bytes    int                          // their part of Machine.controlBytes
+	byStored map[uniqueKey]*breaker                     // by key in the state file
+	due      container.IndexedHeap[*breaker, byDueTime] // a heap, earliest first
+	hashes   hashSum                                    // the breakers' part of the state hash
+	bytes    int                                        // their part of Machine.controlBytes
 }
 
 func newBreakerTable() breakerTable { return breakerTable{byStored: map[uniqueKey]*breaker{}} }
@@ -153,7 +154,7 @@ func (t *breakerTable) of(m *Machine, rec *record) *breaker {
 	if !ok {
 		return nil
 	}
-	return m.queueOf(rec).breakers.all.get(name)
+	return m.queueOf(rec).breakers.all.Get(name)
 }
 
 // noteFailure counts a failed attempt of a task or of one of its steps. isFirst says that it is the
@@ -167,10 +168,10 @@ func (t *breakerTable) noteFailure(m *Machine, rec *record, isFirst bool, text s
 
 	// If the breaker is turned on during an outage, every task may have failed already.
 	counts := isFirst || m.lastErrorOf(rec).At < queue.breakers.since
-	if counts && queue.breakers.all.get(name) == nil {
+	if counts && queue.breakers.all.Get(name) == nil {
 		t.add(m, breaker{queue: queue.number, name: name})
 	}
-	breaker := queue.breakers.all.get(name)
+	breaker := queue.breakers.all.Get(name)
 	if breaker == nil {
 		return
 	}
@@ -189,7 +190,7 @@ func (t *breakerTable) noteFailure(m *Machine, rec *record, isFirst bool, text s
 
 	if breaker.isOpen() && !wasOpen {
 		breaker.openedAt = m.now
-		queue.breakers.open.add(name, breaker)
+		queue.breakers.open.Add(name, breaker)
 		t.pause(m, breaker)
 	}
 }
@@ -238,8 +239,8 @@ func (t *breakerTable) add(m *Machine, record breaker) *breaker {
 	added.stored = breakerKey(added.queue, added.name)
 
 	t.byStored[added.stored] = added
-	t.due.add(byDueTime{}, added)
-	m.queues[added.queue].breakers.all.add(added.name, added)
+	t.due.Add(byDueTime{}, added)
+	m.queues[added.queue].breakers.all.Add(added.name, added)
 	t.count(m, added, +1)
 	t.touch(m, added)
 	return added
@@ -265,29 +266,29 @@ func (t *breakerTable) count(m *Machine, breaker *breaker, sign int) {
 func (t *breakerTable) touch(m *Machine, breaker *breaker) {
 	m.dirty.markKey(KindBreaker, breaker.stored)
 	t.hashes.changed(breaker)
-	t.due.fix(byDueTime{}, int(breaker.place)-1)
+	t.due.Fix(byDueTime{}, int(breaker.place)-1)
 }
 
 // close removes a breaker's record, and offers the tasks that it paused to workers again.
 func (t *breakerTable) close(m *Machine, breaker *breaker) {
 	queue := m.queues[breaker.queue]
 	if breaker.isOpen() {
-		queue.breakers.open.remove(breaker.name)
+		queue.breakers.open.Remove(breaker.name)
 		t.setPause(m, breaker, 0)
 	}
 
 	m.dirty.markKey(KindBreaker, breaker.stored)
 	t.hashes.drop(breaker)
-	t.due.remove(byDueTime{}, int(breaker.place)-1)
+	t.due.Remove(byDueTime{}, int(breaker.place)-1)
 	delete(t.byStored, breaker.stored)
-	queue.breakers.all.remove(breaker.name)
+	queue.breakers.all.Remove(breaker.name)
 	t.count(m, breaker, -1)
 }
 
 // closeAll closes the breakers of a queue.
 func (t *breakerTable) closeAll(m *Machine, queue *queue) {
-	for queue.breakers.all.len() > 0 {
-		t.close(m, queue.breakers.all.last())
+	for queue.breakers.all.Len() > 0 {
+		t.close(m, queue.breakers.all.Last())
 	}
 }
 
@@ -350,7 +351,7 @@ func (q *queue) openBreakerOf(target HoldTarget) *breaker {
 	if target.Scope != q.settings.Breaker.scope() {
 		return nil
 	}
-	return q.breakers.open.get(target.Name)
+	return q.breakers.open.Get(target.Name)
 }
 
 // footprint estimates the memory of a breaker in bytes.

@@ -38,13 +38,13 @@ func (w *WaitingTask) keepOlder(m *Machine, rec *record) {
 // breaker is open.
 func (v View) BreakerBacklog(queueName string) (backlog BreakerBacklog) {
 	queue := v.m.queueNames[queueName]
-	if queue == nil || queue.breakers.open.len() == 0 {
+	if queue == nil || queue.breakers.open.Len() == 0 {
 		return backlog
 	}
 	stopped := queue.mode == QueuePaused || v.m.isClusterSuspended()
 
 	v.eachUnheldLane(queue, func(*node) bool { return true }, func(lane *node) {
-		head := v.m.tasks.at(lane.head)
+		head := v.m.tasks.At(lane.head)
 		switch {
 		case v.m.breakers.blocksOrderedKey(v.m, lane):
 			backlog.Behind.keepOlder(v.m, head)
@@ -59,7 +59,7 @@ func (v View) BreakerBacklog(queueName string) (backlog BreakerBacklog) {
 	})
 
 	if id := backlog.Covered.ID; id != 0 {
-		breaker := v.m.breakers.of(v.m, v.m.tasks.at(v.m.index.get(id)))
+		breaker := v.m.breakers.of(v.m, v.m.tasks.At(v.m.index.get(id)))
 		afterInterval := after(breaker.activeAt, breaker.interval(breaker.activeAt))
 		backlog.ProbeDue = max(breaker.pausedUntil, afterInterval)
 	}
@@ -76,9 +76,9 @@ func (t *breakerTable) covers(m *Machine, rec *record) bool {
 // open.
 func (t *breakerTable) blocksOrderedKey(m *Machine, lane *node) bool {
 	key := m.singletons.of(lane)
-	if key == nil || key.holder == 0 || key.holder == m.tasks.at(lane.head).id {
+	if key == nil || key.holder == 0 || key.holder == m.tasks.At(lane.head).id {
 		return false
 	}
-	holder := m.tasks.at(m.index.get(key.holder))
+	holder := m.tasks.At(m.index.get(key.holder))
 	return holder.flags&flagErrors != 0 && t.covers(m, holder)
 }

@@ -34,7 +34,7 @@ func (q *queue) isPaused(mode BreakerMode, name string) bool {
 
 // isKindPaused is isPaused for the kind with the given number.
 func (q *queue) isKindPaused(m *Machine, kind uint32) bool {
-	return q.breakers.open.len() > 0 && q.isPaused(BreakerKind, *m.kinds.at(kind))
+	return q.breakers.open.Len() > 0 && q.isPaused(BreakerKind, *m.kinds.At(kind))
 }
 
 // pause keeps the tasks of an open breaker from starting for one interval.
@@ -55,7 +55,7 @@ func (t *breakerTable) setPause(m *Machine, breaker *breaker, until Time) {
 		m.dropFairKeyIfUnused(key)
 	} else {
 		for class := range m.classesOfKind(queue, breaker.name) {
-			m.tree.at(class).paused = until != 0
+			m.tree.At(class).paused = until != 0
 			m.updateNode(class, m.tree.contribution(class))
 		}
 	}
@@ -78,7 +78,7 @@ func (t *breakerTable) noteLease(m *Machine, rec *record) {
 // selectProbe returns the task that a session receives in place of next, which is next itself
 // unless its breaker is due to probe the newest task.
 func (t *breakerTable) selectProbe(m *Machine, session *session, next slot) slot {
-	breaker := t.of(m, m.tasks.at(next))
+	breaker := t.of(m, m.tasks.At(next))
 	if breaker == nil || !breaker.newestNext {
 		return next
 	}
@@ -124,7 +124,7 @@ func (s *probeSearch) visitTarget() bool {
 		if !s.takesClass(class) {
 			continue
 		}
-		for _, share := range m.tree.at(class).children.heap {
+		for _, share := range m.tree.At(class).children.heap {
 			if !s.visitShare(share) {
 				return false
 			}
@@ -136,19 +136,19 @@ func (s *probeSearch) visitTarget() bool {
 // visitShare is visitTarget for the open lanes of one share.
 func (s *probeSearch) visitShare(share uint32) bool {
 	tasks := &s.m.tasks
-	for _, number := range s.m.tree.at(share).children.heap {
-		lane := s.m.tree.at(number)
+	for _, number := range s.m.tree.At(share).children.heap {
+		lane := s.m.tree.At(number)
 		candidate := lane.tail
 		if lane.key != 0 {
 			candidate = lane.head // the tasks of a singleton key do not overtake each other
 		}
 
-		for ; candidate != 0; candidate = tasks.at(candidate).prev {
+		for ; candidate != 0; candidate = tasks.At(candidate).prev {
 			if s.left == 0 {
 				return false
 			}
 			s.left--
-			if tasks.at(candidate).flags&flagErrors == 0 {
+			if tasks.At(candidate).flags&flagErrors == 0 {
 				s.consider(candidate)
 				break
 			}
@@ -159,7 +159,7 @@ func (s *probeSearch) visitShare(share uint32) bool {
 
 // consider keeps a candidate if it is the newest so far.
 func (s *probeSearch) consider(candidate slot) {
-	order := func(task slot) int64 { return readyOrder(s.m.tasks.at(task).order) }
+	order := func(task slot) int64 { return readyOrder(s.m.tasks.At(task).order) }
 	if s.newest == 0 || order(candidate) > order(s.newest) {
 		s.newest = candidate
 	}
@@ -181,25 +181,25 @@ func (s *probeSearch) amongHighestIDs(limit int) (found slot) {
 // qualifies reports whether a live task can be the probe.
 func (s *probeSearch) qualifies(candidate slot) bool {
 	m := s.m
-	rec := m.tasks.at(candidate)
+	rec := m.tasks.At(candidate)
 	if rec.state != Pending || rec.flags&flagErrors != 0 || m.breakers.of(m, rec) != s.breaker {
 		return false
 	}
-	lane := m.tree.at(rec.owner)
+	lane := m.tree.At(rec.owner)
 	overtakes := lane.key != 0 && lane.head != candidate
 	return !overtakes && lane.place != 0 && s.takesShare(lane.parent)
 }
 
 // takesShare reports whether a share has a task that the session may lease.
 func (s *probeSearch) takesShare(number uint32) bool {
-	share := s.m.tree.at(number)
+	share := s.m.tree.At(number)
 	return share.place != 0 && s.takesClass(share.parent)
 }
 
 // takesClass reports whether a class has a task that the session may lease.
 func (s *probeSearch) takesClass(number uint32) bool {
 	m := s.m
-	class := m.tree.at(number)
+	class := m.tree.At(number)
 	return class.place != 0 &&
 		m.takesClass(s.session, number) &&
 		m.mayTake(s.session, m.stages.all[class.key]) &&

@@ -109,7 +109,7 @@ func (t *breakerTable) load(m *Machine, key, value []byte) error {
 
 	loaded := t.add(m, read)
 	if loaded.isOpen() {
-		queue.breakers.open.add(loaded.name, loaded)
+		queue.breakers.open.Add(loaded.name, loaded)
 		if queue.settings.Breaker == BreakerKey {
 			m.fairKeyFor(queue, loaded.name)
 		}
@@ -131,7 +131,7 @@ func (c *checker) breakers() {
 	table := &c.m.breakers
 	var count, bytes int
 	for queue := range c.m.allQueues() {
-		count += queue.breakers.all.len()
+		count += queue.breakers.all.Len()
 		bytes += queue.breakers.bytes
 		c.breakersOf(queue)
 	}
@@ -147,14 +147,14 @@ func (c *checker) breakersOf(queue *queue) {
 	m := c.m
 	part := "queue " + queue.name
 	bytes := 0
-	for breaker := range queue.breakers.all.from("") {
+	for breaker := range queue.breakers.all.From("") {
 		bytes += breaker.footprint()
-		listedOpen := queue.breakers.open.get(breaker.name) == breaker
+		listedOpen := queue.breakers.open.Get(breaker.name) == breaker
 		if m.breakers.byStored[breaker.stored] != breaker || listedOpen != breaker.isOpen() {
 			c.report(part, 0, "the breaker of %q is not indexed correctly", breaker.name)
 		}
 
-		key := m.fairKeys.get(m.fairKeys.byKey[queueKey{queue.number, breaker.name}])
+		key := m.fairKeys.Get(m.fairKeys.byKey[queueKey{queue.number, breaker.name}])
 		if queue.isPaused(BreakerKey, breaker.name) && (key == nil || !key.closed) {
 			c.report(part, 0, "fair key %q is not paused by its breaker", breaker.name)
 		}
@@ -162,7 +162,7 @@ func (c *checker) breakersOf(queue *queue) {
 	c.expect(part, 0, "the memory of its breakers", int64(queue.breakers.bytes), int64(bytes))
 
 	for _, number := range queue.classes {
-		class := m.tree.at(number)
+		class := m.tree.At(number)
 		if class.paused != queue.isKindPaused(m, class.index) {
 			c.report(part, 0, "a class has a wrong mark for its breaker")
 		}

@@ -27,7 +27,7 @@ func (v View) BreakerOn(id ID) (OpenBreaker, bool) {
 	if slot == 0 {
 		return OpenBreaker{}, false
 	}
-	rec := v.m.tasks.at(slot)
+	rec := v.m.tasks.At(slot)
 	breaker := v.m.breakers.of(v.m, rec)
 	if breaker == nil || !breaker.isOpen() || !waits(rec.state) {
 		return OpenBreaker{}, false
@@ -39,7 +39,7 @@ func (v View) BreakerOn(id ID) (OpenBreaker, bool) {
 // LastError. A traceback names its cause only at the end.
 func (v View) BreakerError(breaker OpenBreaker) string {
 	if slot := v.m.index.get(breaker.LastTask); slot != 0 {
-		whole := v.m.lastErrorOf(v.m.tasks.at(slot)).Message
+		whole := v.m.lastErrorOf(v.m.tasks.At(slot)).Message
 		if strings.HasPrefix(whole, breaker.LastError) {
 			return strings.Clone(whole)
 		}
@@ -53,7 +53,7 @@ func (v View) OpenBreakers(queueName, from string, limit int) (list []OpenBreake
 	if queue == nil {
 		return nil
 	}
-	for breaker := range queue.breakers.open.from(from) {
+	for breaker := range queue.breakers.open.From(from) {
 		if len(list) >= limit {
 			break
 		}
@@ -65,11 +65,11 @@ func (v View) OpenBreakers(queueName, from string, limit int) (list []OpenBreake
 // OldestKindBreaker returns the breaker of a queue's kinds that has been open for longest.
 func (v View) OldestKindBreaker(queueName string) (OpenBreaker, bool) {
 	queue := v.m.queueNames[queueName]
-	if queue == nil || queue.settings.Breaker != BreakerKind || queue.breakers.open.len() == 0 {
+	if queue == nil || queue.settings.Breaker != BreakerKind || queue.breakers.open.Len() == 0 {
 		return OpenBreaker{}, false
 	}
 	var oldest *breaker
-	for breaker := range queue.breakers.open.from("") {
+	for breaker := range queue.breakers.open.From("") {
 		if oldest == nil || breaker.openedAt < oldest.openedAt {
 			oldest = breaker
 		}
@@ -80,12 +80,12 @@ func (v View) OldestKindBreaker(queueName string) (OpenBreaker, bool) {
 // probedKinds counts the kinds that have an open breaker, and an unheld pending task in a class
 // for which suits returns true. Each kind needs one worker slot for its probes.
 func (v View) probedKinds(queue *queue, suits func(class *node) bool) uint64 {
-	if queue.held || queue.breakers.open.len() == 0 {
+	if queue.held || queue.breakers.open.Len() == 0 {
 		return 0
 	}
 	kinds := map[uint32]bool{}
 	for _, number := range queue.classes {
-		class := v.m.tree.at(number)
+		class := v.m.tree.At(number)
 		hasTasks := !class.held && class.children.tasks > 0
 		if hasTasks && queue.isProbed(v.m, class) && suits(class) {
 			kinds[class.index] = true
@@ -96,5 +96,5 @@ func (v View) probedKinds(queue *queue, suits func(class *node) bool) uint64 {
 
 // isProbed reports whether the kind of a class has an open breaker.
 func (q *queue) isProbed(m *Machine, class *node) bool {
-	return q.openBreaker(BreakerKind, *m.kinds.at(class.index)) != nil
+	return q.openBreaker(BreakerKind, *m.kinds.At(class.index)) != nil
 }

@@ -3,6 +3,8 @@ package task
 import (
 	"fmt"
 	"maps"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // The machine maintains much of its data incrementally: counts, indexes, heaps and cached hashes.
@@ -72,7 +74,7 @@ func (c *checker) expect(part string, id ID, what string, kept, counted int64) {
 // each calls fn for every live task, by ascending ID.
 func (c *checker) each(fn func(s slot, r *record)) {
 	c.m.index.after(0, func(s slot) bool {
-		fn(s, c.m.tasks.at(s))
+		fn(s, c.m.tasks.At(s))
 		return true
 	})
 }
@@ -93,7 +95,7 @@ func (c *checker) tasks() {
 	for b := range m.index.blocks {
 		c.indexBlock(b, &recount)
 	}
-	c.expect("tasks", 0, "the number of live tasks", int64(m.tasks.live), int64(recount.tasks))
+	c.expect("tasks", 0, "the number of live tasks", int64(m.tasks.Live()), int64(recount.tasks))
 
 	resident := recount.payloadBytes
 	for _, parent := range m.parents.byID {
@@ -139,12 +141,12 @@ func (c *checker) indexPage(page *indexPage, base uint64, recount *indexRecount)
 		}
 		used++
 		id := firstID + ID(offset)
-		if slot >= m.tasks.top || m.tasks.at(slot).id != id {
+		if slot >= m.tasks.Top() || m.tasks.At(slot).id != id {
 			c.report("index", id, "it leads to another task's record")
 			continue
 		}
 
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		if rec.payload != 0 {
 			recount.payloadBytes += int(rec.payloadLen)
 		}
@@ -281,9 +283,9 @@ func (c *checker) history(part string, history *history) {
 // that a task needs only once it is leased, has a deadline or is a dead letter.
 func (c *checker) names() {
 	m := c.m
-	byKind := make([]int64, m.kinds.held.top())
-	byKeys := make([]int64, m.dispatchKeys.top())
-	byShape := make([]int64, m.tasks.shapes.held.top())
+	byKind := make([]int64, m.kinds.Top())
+	byKeys := make([]int64, m.dispatchKeys.Top())
+	byShape := make([]int64, m.tasks.shapes.Top())
 	extras := int64(0)
 	c.each(func(_ slot, rec *record) {
 		extras += int64(b2i(rec.extra != 0))
@@ -299,13 +301,13 @@ func (c *checker) names() {
 
 	// A kind may have more references than tasks, because events also hold references.
 	for number, tasks := range byKind {
-		if kind := m.kinds.held.at(uint32(number)); int64(kind.refs) < tasks {
+		if refs := m.kinds.Refs(uint32(number)); int64(refs) < tasks {
 			c.report("kinds", 0, "kind %q has %d references but %d tasks",
-				kind.value, kind.refs, tasks)
+				*m.kinds.At(uint32(number)), refs, tasks)
 		}
 	}
 
-	c.expect("tasks", 0, "the number of extras", int64(m.tasks.extras.live), extras)
+	c.expect("tasks", 0, "the number of extras", int64(m.tasks.extras.Live()), extras)
 	if none := m.tasks.extra(&record{}); *none != (extra{}) {
 		c.report("tasks", 0, "the default extra fields are not zero: %+v", *none)
 	}
@@ -313,12 +315,12 @@ func (c *checker) names() {
 	// Number 0 is reserved in both tables.
 	for number := 1; number < len(byShape); number++ {
 		what := fmt.Sprintf("the number of tasks of shape %d", number)
-		refs := m.tasks.shapes.held.at(uint32(number)).refs
+		refs := m.tasks.shapes.Refs(uint32(number))
 		c.expect("shapes", 0, what, int64(refs), byShape[number])
 	}
 	for number := 1; number < len(byKeys); number++ {
 		what := fmt.Sprintf("the number of tasks with dispatch keys %d", number)
-		refs := m.dispatchKeys.at(uint32(number)).refs
+		refs := m.dispatchKeys.At(uint32(number)).refs
 		c.expect("flows", 0, what, int64(refs), byKeys[number])
 	}
 }
@@ -326,13 +328,13 @@ func (c *checker) names() {
 // requests checks the responses that are recorded for request IDs.
 func (c *checker) requests() {
 	requests := &c.m.requests
-	count := requests.entries.len()
+	count := requests.entries.Len()
 	for i := range count {
-		entry := requests.entries.at(i)
+		entry := requests.entries.At(i)
 		if sequence, ok := requests.byID[entry.id]; !ok || sequence != requests.first+uint64(i) {
 			c.report("requests", 0, "request %q isn't found by its ID", entry.id)
 		}
-		if i > 0 && requests.entries.at(i-1).at > entry.at {
+		if i > 0 && requests.entries.At(i-1).at > entry.at {
 			c.report("requests", 0, "request %q is older than its predecessor", entry.id)
 		}
 		if _, err := readItems(entry.items); err != nil || entry.code >= codeCount {
@@ -439,7 +441,7 @@ func firstAlarms[K comparable](m *Machine, kind alarmKind, keyOf func(*alarm) K)
 func (c *checker) summaryIndex() {
 	m := c.m
 	index := &m.summaryIndex
-	counted := make([]cohort, index.cohorts.top())
+	counted := make([]cohort, index.cohorts.Top())
 	c.each(func(slot slot, rec *record) {
 		if int(slot>>summaryBits) >= len(index.marks) {
 			c.report("census", rec.id, "it is missing from the index")
@@ -447,8 +449,8 @@ func (c *checker) summaryIndex() {
 		}
 		mark := index.at(slot)
 		number := mark.cohortNumber()
-		inOwnCohort := int(number) < index.cohorts.top() &&
-			index.cohorts.at(number).cohortKey == m.cohortOf(rec)
+		inOwnCohort := int(number) < index.cohorts.Top() &&
+			index.cohorts.At(number).cohortKey == m.cohortOf(rec)
 		if !inOwnCohort || mark.state() != rec.state {
 			c.report("census", rec.id, "it is counted in the wrong cohort")
 			return
@@ -465,13 +467,13 @@ func (c *checker) summaryIndex() {
 	})
 
 	for number := range counted {
-		if cohort := index.cohorts.at(uint32(number)); cohort.live != counted[number].live {
+		if cohort := index.cohorts.At(uint32(number)); cohort.live != counted[number].live {
 			c.report("census", 0, "queue %d and kind %d have counts %v, but a recount gives %v",
 				cohort.queue, cohort.kind, cohort.live, counted[number].live)
 		}
 	}
 	c.expect("census", 0, "the number of cohorts",
-		int64(index.cohorts.live()), int64(len(index.byKey)))
+		int64(index.cohorts.Live()), int64(len(index.byKey)))
 }
 
 // counts compares the maintained counts of live tasks with a recount.
@@ -498,8 +500,8 @@ func (c *checker) evictionQueue(part string, queue *evictionQueue, want map[uint
 		bytes += entry.size
 		wanted := want[entry.id]
 		outdated := entry.since != wanted.since || entry.size != wanted.size
-		parent := queue.heap[(i-1)/indexedArity] // the root is its own parent
-		misplaced := entry.place != i+1 || (byAge{}).less(entry, parent)
+		parent := queue.heap[(i-1)/container.Arity] // the root is its own parent
+		misplaced := entry.place != i+1 || (byAge{}).Less(entry, parent)
 		if outdated || misplaced {
 			c.report(part, 0, "record %d has a wrong entry in the eviction queue", entry.id)
 		}

@@ -47,7 +47,7 @@ func (c *checker) leasesOf(session *session, place uint32) (leases int64) {
 	)
 	// The bound on leases ends the walk even if the list has a cycle.
 	for slot := session.head; slot != 0 && leases <= int64(session.running); {
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		token := m.tasks.extra(rec).token
 		leases++
 		byQueue[m.tasks.shape(rec).queue]++
@@ -55,7 +55,7 @@ func (c *checker) leasesOf(session *session, place uint32) (leases int64) {
 		digest ^= LeaseDigest(token)
 
 		linked := rec.state == Running && rec.owner == place && rec.prev == previous
-		inOrder := previous == 0 || m.tasks.extra(m.tasks.at(previous)).token < token
+		inOrder := previous == 0 || m.tasks.extra(m.tasks.At(previous)).token < token
 		if !linked || !inOrder {
 			c.report("sessions", rec.id, "it is misplaced among the leases of session %d", session.id)
 		}
@@ -112,15 +112,15 @@ func (c *checker) patterns() {
 // such as the time at which a finished workflow is removed.
 func (c *checker) timers() {
 	m := c.m
-	for i := range m.timers.heap.len() {
-		timer := *m.timers.heap.at(i)
-		rec := m.tasks.at(timer.slot)
+	for i := range m.timers.heap.Len() {
+		timer := *m.timers.heap.At(i)
+		rec := m.tasks.At(timer.slot)
 		if m.tasks.extra(rec).timer != uint32(i+1) || m.deadline(rec) != timer.at {
 			c.report("timers", rec.id, "its timer is set to %d, and it is due at %d",
 				timer.at, m.deadline(rec))
 		}
 		parent := (i - 1) / timerArity
-		if i > 0 && m.timers.less(timer, *m.timers.heap.at(parent)) {
+		if i > 0 && m.timers.less(timer, *m.timers.heap.At(parent)) {
 			c.report("timers", rec.id, "its timer is out of order")
 		}
 	}
@@ -135,10 +135,10 @@ func (c *checker) timers() {
 		}
 		withDeadline += int64(b2i(deadline != 0))
 	})
-	c.expect("timers", 0, "the number of timers", int64(m.timers.heap.len()), withDeadline)
+	c.expect("timers", 0, "the number of timers", int64(m.timers.heap.Len()), withDeadline)
 
 	for i := range m.alarms {
-		if i > 0 && m.alarms[i].before(&m.alarms[(i-1)/2]) {
+		if i > 0 && m.alarms[i].Before(&m.alarms[(i-1)/2]) {
 			c.report("timers", 0, "alarm %d is out of order", i)
 		}
 	}
@@ -193,7 +193,7 @@ func (c *checker) dependency(child *record, parent ID) {
 // missedParentEnd reports whether parent has ended, and nothing will notify the waiting child.
 func (m *Machine) missedParentEnd(parent ID, child *record) bool {
 	slot := m.index.get(parent)
-	ended := slot == 0 || m.tasks.at(slot).state == DeadLetter
+	ended := slot == 0 || m.tasks.At(slot).state == DeadLetter
 	return ended && !m.cascadePending(parent, child)
 }
 

@@ -1,6 +1,10 @@
 package task
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/rowlock/rowlock/task/internal/container"
+)
 
 // This part of Check (check.go) covers the ready tree, which orders the pending tasks for
 // dispatch, and the fair keys and singleton keys that refer to it. The checks descend the tree:
@@ -35,7 +39,7 @@ func (c *checker) lanes() {
 	}
 
 	c.expect("lanes", 0, "the number of tasks in lanes", inLanes, pending)
-	c.expect("lanes", 0, "the number of nodes", int64(m.tree.live()+1), int64(nodes))
+	c.expect("lanes", 0, "the number of nodes", int64(m.tree.Live()+1), int64(nodes))
 }
 
 // stageRecount has the recounted totals of a stage's open classes.
@@ -50,7 +54,7 @@ func (c *checker) readyTreeOf(queue *queue) (tasks int64, nodes int) {
 	m := c.m
 	byStage := map[uint32]stageRecount{}
 	for i, number := range queue.classes {
-		class := m.tree.at(number)
+		class := m.tree.At(number)
 		nodes++
 		inQueue := class.head == queue.number && int(class.tail) == i
 		hasStage := int(class.key) < len(m.stages.all) && m.stages.all[class.key] != nil
@@ -101,10 +105,10 @@ func (c *checker) stage(queue *queue, stage *stage, recount stageRecount) {
 func (c *checker) heap(part string, heap []uint32) {
 	tree := &c.m.tree
 	for i, number := range heap {
-		if place := tree.at(number).place; place != uint32(i+1) {
+		if place := tree.At(number).place; place != uint32(i+1) {
 			c.report(part, 0, "a node at heap position %d records position %d", i, int(place)-1)
 		}
-		if i > 0 && tree.less(number, heap[(i-1)/indexedArity]) {
+		if i > 0 && tree.Less(number, heap[(i-1)/container.Arity]) {
 			c.report(part, 0, "a heap of nodes is out of order at %d", i)
 		}
 	}
@@ -112,7 +116,7 @@ func (c *checker) heap(part string, heap []uint32) {
 
 // children lists all children of a node, open or not, by ascending key.
 func (t *tree) children(parent uint32) []uint32 {
-	children := t.at(parent).children
+	children := t.At(parent).children
 	if children.only != 0 {
 		return []uint32{children.only}
 	}
@@ -126,7 +130,7 @@ func (t *tree) children(parent uint32) []uint32 {
 // class checks a class, and returns the numbers of tasks and nodes below it.
 func (c *checker) class(queue *queue, class uint32) (tasks int64, nodes int) {
 	tree := &c.m.tree
-	node := tree.at(class)
+	node := tree.At(class)
 	if tree.classes[node.classKeyIn(queue)] != class {
 		c.report("lanes", 0, "a class of queue %s isn't found by its key", queue.name)
 	}
@@ -143,7 +147,7 @@ func (c *checker) class(queue *queue, class uint32) (tasks int64, nodes int) {
 // share checks a share against its fair key, and returns the numbers of tasks and lanes below it.
 func (c *checker) share(queue *queue, class, share uint32) (tasks int64, lanes int) {
 	m := c.m
-	node := m.tree.at(share)
+	node := m.tree.At(share)
 	key := c.fairKeyOfShare(node)
 	if node.children == nil || node.parent != class || key == nil {
 		c.report("lanes", 0, "a share of queue %s is inconsistent", queue.name)
@@ -177,22 +181,22 @@ func (c *checker) share(queue *queue, class, share uint32) (tasks int64, lanes i
 
 // fairKeyOfShare returns the fair key of a share, or nil if the share refers to none that exists.
 func (c *checker) fairKeyOfShare(share *node) *fairKey {
-	if int(share.key) >= c.m.fairKeys.top() {
+	if int(share.key) >= c.m.fairKeys.Top() {
 		return nil
 	}
-	return c.m.fairKeys.get(share.key)
+	return c.m.fairKeys.Get(share.key)
 }
 
 // parentNode checks the fields that a share or class derives from its children. closed means that
 // the node must not be open even if a child is.
 func (c *checker) parentNode(queue *queue, number uint32, closed bool) {
 	tree := &c.m.tree
-	node := tree.at(number)
+	node := tree.At(number)
 	children := tree.children(number)
 	openChildren := 0
 	tasks := uint32(0)
 	for _, child := range children {
-		openChildren += b2i(tree.at(child).place != 0)
+		openChildren += b2i(tree.At(child).place != 0)
 		tasks += tree.contribution(child)
 	}
 
@@ -206,18 +210,18 @@ func (c *checker) parentNode(queue *queue, number uint32, closed bool) {
 	if (node.place != 0) != shouldBeOpen {
 		c.report("lanes", 0, "a node of queue %s has a wrong open flag", queue.name)
 	}
-	if openChildren > 0 && tree.at(heap[0]).order != node.order {
+	if openChildren > 0 && tree.At(heap[0]).order != node.order {
 		c.report("lanes", 0, "a node of queue %s has order %d, and its first child %d",
-			queue.name, node.order, tree.at(heap[0]).order)
+			queue.name, node.order, tree.At(heap[0]).order)
 	}
 }
 
 // lane checks a lane and its tasks, and returns the number of those tasks.
 func (c *checker) lane(queue *queue, class, share, lane uint32) int64 {
 	m := c.m
-	node := m.tree.at(lane)
+	node := m.tree.At(lane)
 	singletonNumber := int(node.key &^ heldLane) // heldLane is a flag, and not part of the number
-	if node.children != nil || node.parent != share || singletonNumber >= m.singletons.top() {
+	if node.children != nil || node.parent != share || singletonNumber >= m.singletons.Top() {
 		c.report("lanes", 0, "a lane of queue %s is inconsistent", queue.name)
 		return 0
 	}
@@ -230,9 +234,9 @@ func (c *checker) lane(queue *queue, class, share, lane uint32) int64 {
 	switch {
 	case node.tail != last || node.head == 0:
 		c.report("lanes", 0, "a lane of queue %s has a wrong tail", queue.name)
-	case isOpen && node.order != m.tasks.at(node.head).order:
+	case isOpen && node.order != m.tasks.At(node.head).order:
 		c.report("lanes", 0, "a lane of queue %s has order %d, and its first task %d",
-			queue.name, node.order, m.tasks.at(node.head).order)
+			queue.name, node.order, m.tasks.At(node.head).order)
 	}
 
 	singleton := m.singletons.of(node)
@@ -253,12 +257,12 @@ func (c *checker) lane(queue *queue, class, share, lane uint32) int64 {
 // laneTasks checks the list of a lane's tasks, and returns its length and its last task.
 func (c *checker) laneTasks(queue *queue, class, share, lane uint32) (tasks int64, last slot) {
 	m := c.m
-	node := m.tree.at(lane)
+	node := m.tree.At(lane)
 	// The bound on tasks ends the walk even if the list has a cycle.
 	for slot := node.head; slot != 0 && tasks <= int64(node.count); {
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		tasks++
-		inOrder := last == 0 || m.tasks.at(last).order < rec.order
+		inOrder := last == 0 || m.tasks.At(last).order < rec.order
 		if rec.prev != last || !inOrder {
 			c.report("lanes", rec.id, "it is out of order in its lane")
 		}
@@ -280,7 +284,7 @@ func (c *checker) belongs(queue *queue, class, share, lane uint32, rec *record) 
 		return false
 	}
 
-	classNode := m.tree.at(class)
+	classNode := m.tree.At(class)
 	inClass := classNode.index == shape.kind &&
 		classNode.priority == shape.priority &&
 		classNode.risk == m.tasks.riskOf(rec)
@@ -288,12 +292,12 @@ func (c *checker) belongs(queue *queue, class, share, lane uint32, rec *record) 
 		return false
 	}
 
-	fairKey := m.fairKeys.get(m.tree.at(share).key)
+	fairKey := m.fairKeys.Get(m.tree.At(share).key)
 	if fairKey.at != (queueKey{queue.number, keys.fairKey}) {
 		return false
 	}
 
-	laneNode := m.tree.at(lane)
+	laneNode := m.tree.At(lane)
 	singleton := m.singletons.of(laneNode)
 	singletonKey := ""
 	if singleton != nil {
@@ -389,8 +393,8 @@ type singletonRecount struct {
 func (c *checker) singletons() {
 	m := c.m
 	counted := c.countSingletons()
-	for number := range m.singletons.top() {
-		singleton := m.singletons.get(uint32(number))
+	for number := range m.singletons.Top() {
+		singleton := m.singletons.Get(uint32(number))
 		if singleton == nil {
 			continue
 		}

@@ -68,8 +68,8 @@ func variedMachine(t *testing.T) *Machine {
 }
 
 func (m *Machine) firstIn(s State) *record {
-	for i := slot(1); i < m.tasks.top; i++ {
-		if r := m.tasks.at(i); r.state == s {
+	for i := slot(1); i < m.tasks.Top(); i++ {
+		if r := m.tasks.At(i); r.state == s {
 			return r
 		}
 	}
@@ -78,8 +78,8 @@ func (m *Machine) firstIn(s State) *record {
 
 // lastInQueue returns the newest live task of a queue.
 func (m *Machine) lastInQueue(queue string) (id ID) {
-	for i := slot(1); i < m.tasks.top; i++ {
-		if r := m.tasks.at(i); m.queueOf(r) == m.queueNames[queue] {
+	for i := slot(1); i < m.tasks.Top(); i++ {
+		if r := m.tasks.At(i); m.queueOf(r) == m.queueNames[queue] {
 			id = max(id, r.id)
 		}
 	}
@@ -101,7 +101,7 @@ func TestCheckDetectsCorruption(t *testing.T) {
 	}{
 		"a task lost from the index":  {"index", func(m *Machine) { m.index.blocks[0].pages[0].slots[m.firstIn(Pending).id%pageSize] = 0 }},
 		"another's record":            {"index", func(m *Machine) { m.firstIn(Pending).id++ }},
-		"live tasks":                  {"tasks", func(m *Machine) { m.tasks.live++ }},
+		"live tasks":                  {"tasks", func(m *Machine) { m.tasks.Alloc() }},
 		"memory":                      {"tasks", func(m *Machine) { m.resident++ }},
 		"an ID that comes":            {"tasks", func(m *Machine) { m.nextID = 3 }},
 		"a token that comes":          {"tasks", func(m *Machine) { m.lastToken = 0 }},
@@ -110,18 +110,18 @@ func TestCheckDetectsCorruption(t *testing.T) {
 		"a queue's name":              {"queue mail", func(m *Machine) { delete(m.queueNames, "mail") }},
 		"a block of the history":      {"queue mail", func(m *Machine) { m.queueNames["mail"].history.blocks[0].count++ }},
 		"the bytes of the history":    {"queue mail", func(m *Machine) { m.queueNames["mail"].history.bytes-- }},
-		"a cohort's count":            {"census", func(m *Machine) { m.summaryIndex.cohorts.at(1).live[Pending]++ }},
+		"a cohort's count":            {"census", func(m *Machine) { m.summaryIndex.cohorts.At(1).live[Pending]++ }},
 		"a task's mark":               {"census", func(m *Machine) { m.summaryIndex.marks[0][m.index.get(m.firstIn(Pending).id)]++ }},
 		"a task's labels":             {"census", func(m *Machine) { m.summaryIndex.setLabels(m.index.get(m.firstIn(Pending).id), 1) }},
-		"a cohort's queue":            {"census", func(m *Machine) { m.summaryIndex.cohorts.at(1).queue++ }},
-		"a shape":                     {"shapes", func(m *Machine) { m.tasks.shapes.hold(1) }},
+		"a cohort's queue":            {"census", func(m *Machine) { m.summaryIndex.cohorts.At(1).queue++ }},
+		"a shape":                     {"shapes", func(m *Machine) { m.tasks.shapes.Hold(1) }},
 		"an extra that is lost":       {"tasks", func(m *Machine) { m.firstIn(Running).extra = 0 }},
 		"an extra for all":            {"tasks", func(m *Machine) { m.tasks.extra(&record{}).deaths++ }},
-		"dispatch keys":               {"flows", func(m *Machine) { m.dispatchKeys.at(1).refs++ }},
-		"a lane's count":              {"lanes", func(m *Machine) { m.tree.at(m.firstIn(Pending).owner).count++ }},
+		"dispatch keys":               {"flows", func(m *Machine) { m.dispatchKeys.At(1).refs++ }},
+		"a lane's count":              {"lanes", func(m *Machine) { m.tree.At(m.firstIn(Pending).owner).count++ }},
 		"a task's priority":           {"lanes", func(m *Machine) { m.tasks.reshape(m.firstIn(Pending), func(s *shape) { s.priority++ }) }},
-		"a lane that is open":         {"lanes", func(m *Machine) { m.tree.at(m.firstIn(Pending).owner).place = 0 }},
-		"a node's order":              {"lanes", func(m *Machine) { m.tree.at(m.tree.at(m.firstIn(Pending).owner).parent).order-- }},
+		"a lane that is open":         {"lanes", func(m *Machine) { m.tree.At(m.firstIn(Pending).owner).place = 0 }},
+		"a node's order":              {"lanes", func(m *Machine) { m.tree.At(m.tree.At(m.firstIn(Pending).owner).parent).order-- }},
 		"what may be leased":          {"queue mail", func(m *Machine) { m.queueNames["mail"].stages[0].ready[0]-- }},
 		"a fair key's count":          {"fair key ada of queue mail", func(m *Machine) { m.fairKeyFor(m.queueNames["mail"], "ada").running++ }},
 		"a fair key's turn":           {"lanes", func(m *Machine) { m.fairKeyFor(m.queueNames["mail"], "ada").turn = 99 }},
@@ -130,7 +130,7 @@ func TestCheckDetectsCorruption(t *testing.T) {
 		"a digest":                    {"sessions", func(m *Machine) { m.sessions.all[1].digest++ }},
 		"a session's count":           {"sessions", func(m *Machine) { m.sessions.all[1].running++ }},
 		"a lost session":              {"lost sessions", func(m *Machine) { m.lost.hash++ }},
-		"a timer":                     {"timers", func(m *Machine) { m.timers.heap.at(0).at++ }},
+		"a timer":                     {"timers", func(m *Machine) { m.timers.heap.At(0).at++ }},
 		"a lost timer":                {"timers", func(m *Machine) { m.timers.clear(m.firstIn(Scheduled)) }},
 		"a family":                    {"dependencies", func(m *Machine) { clear(m.blockedOn) }},
 		"a family's count":            {"dependencies", func(m *Machine) { m.blockedOn[m.workflows.order[0]].waiting++ }},
@@ -151,8 +151,8 @@ func TestCheckDetectsCorruption(t *testing.T) {
 		"a window that stays":         {"unique keys", func(m *Machine) { m.unique[uniqueKey{1}] = uniqueEntry{holder: 1, until: 1 << 60} }},
 		"a request's place":           {"requests", func(m *Machine) { m.requests.byID["second"]-- }},
 		"a request that is lost":      {"requests", func(m *Machine) { delete(m.requests.byID, "first") }},
-		"a request's time":            {"requests", func(m *Machine) { m.requests.entries.at(0).at += second }},
-		"a request's response":        {"requests", func(m *Machine) { m.requests.entries.at(0).items = []byte{1} }},
+		"a request's time":            {"requests", func(m *Machine) { m.requests.entries.At(0).at += second }},
+		"a request's response":        {"requests", func(m *Machine) { m.requests.entries.At(0).items = []byte{1} }},
 		"what is saved of requests":   {"requests", func(m *Machine) { m.requests.firstUnsaved = 9 }},
 		"a producer's bytes":          {"producers", func(m *Machine) { only(m.producers).bytes++ }},
 		"a producer's floor":          {"producers", func(m *Machine) { only(m.producers).floor = 2 }},

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // A checkpoint brings the state file up to date with the machine. It can be large, so it is built
@@ -98,7 +100,7 @@ type Checkpoint struct {
 	reimported map[ID]struct{}
 
 	// versions has the encoded versions of records. Frozen puts the last of each in Records.
-	versions series[Record]
+	versions container.Series[Record]
 }
 
 // dirtySet tracks the changes since the last Freeze, and the tasks that the frozen checkpoint has
@@ -113,27 +115,27 @@ type dirtySet struct {
 	bytes int // approximate size of the next checkpoint
 
 	// The tasks that have changed in the current generation.
-	tasks        []slot       // a slot may have been freed or reused
-	hashedCount  int          // tasks[:hashedCount] have been included in the state hash
-	changedAgain series[slot] // tasks that changed again after they were hashed
-	removed      []ID         // tasks that are in the state file but no longer in memory
-	reimported   []ID         // imported tasks, which may be live although they are in removed
+	tasks        []slot                 // a slot may have been freed or reused
+	hashedCount  int                    // tasks[:hashedCount] have been included in the state hash
+	changedAgain container.Series[slot] // tasks that changed again after they were hashed
+	removed      []ID                   // tasks that are in the state file but no longer in memory
+	reimported   []ID                   // imported tasks, which may be live although they are in removed
 
 	// The other changes of the current generation.
-	records       recordSet      // changed records whose current version is not in versions
-	versions      series[Record] // encoded records for the next checkpoint, oldest version first
-	unprepared    int            // changed records that remained after the last Prepare
-	erased        []FinishedRef  // finished tasks that were deleted
-	deletedQueues []HistoryTrim  // history trims for deleted queues
+	records       recordSet                // changed records whose current version is not in versions
+	versions      container.Series[Record] // encoded records for the next checkpoint, oldest version first
+	unprepared    int                      // changed records that remained after the last Prepare
+	erased        []FinishedRef            // finished tasks that were deleted
+	deletedQueues []HistoryTrim            // history trims for deleted queues
 
 	// The checkpoint in progress.
-	checkpoint    *Checkpoint        // nil from Committed until the next Freeze
-	frozenGen     uint8              // generation being captured, or 0
-	frozenTasks   []slot             // tasks changed in that generation
-	nextToCapture int                // index of the next task in frozenTasks to capture
-	captured      series[TaskChange] // moved to checkpoint.Tasks by Frozen
-	isComplete    bool               // Frozen has completed the checkpoint
-	leftToShed    int                // Shed has yet to examine checkpoint.Tasks[:leftToShed]
+	checkpoint    *Checkpoint                  // nil from Committed until the next Freeze
+	frozenGen     uint8                        // generation being captured, or 0
+	frozenTasks   []slot                       // tasks changed in that generation
+	nextToCapture int                          // index of the next task in frozenTasks to capture
+	captured      container.Series[TaskChange] // moved to checkpoint.Tasks by Frozen
+	isComplete    bool                         // Frozen has completed the checkpoint
+	leftToShed    int                          // Shed has yet to examine checkpoint.Tasks[:leftToShed]
 
 	// dormant lists the checkpoint's tasks that sleep or wait for a signal, and are not due soon.
 	// Shed evicts their payloads and journal values regardless of the memory budget.
@@ -210,7 +212,7 @@ func (m *Machine) touch(slot slot, rec *record) {
 	// further change needs another list to get it hashed again.
 	hashedSinceChange := rec.gen == dirty.gen && !rec.hasFlag(flagNeedsRehash)
 	if hashedSinceChange {
-		dirty.changedAgain.push(slot)
+		dirty.changedAgain.Push(slot)
 	}
 	rec.flags |= flagNeedsRehash // after capture, which hashes the old version and clears the flag
 	if rec.gen == dirty.gen {
@@ -244,7 +246,7 @@ func (m *Machine) Freeze() {
 	dirty.isComplete = false
 	m.encodeRest()
 	dirty.checkpoint.versions = dirty.versions
-	dirty.versions = series[Record]{}
+	dirty.versions = container.Series[Record]{}
 
 	m.freezeRemovals()
 	m.freezeHistory()
@@ -299,7 +301,7 @@ func (d *dirtySet) beginGeneration() {
 	d.nextToCapture = 0
 
 	d.hashedCount = 0
-	d.changedAgain = series[slot]{}
+	d.changedAgain = container.Series[slot]{}
 	d.removed = nil
 	d.reimported = nil
 	d.erased = nil
@@ -317,7 +319,7 @@ func (d *dirtySet) beginGeneration() {
 func (m *Machine) Capture(n int) bool {
 	dirty := &m.dirty
 	for ; n > 0 && dirty.nextToCapture < len(dirty.frozenTasks); n-- {
-		rec := m.tasks.at(dirty.frozenTasks[dirty.nextToCapture])
+		rec := m.tasks.At(dirty.frozenTasks[dirty.nextToCapture])
 		dirty.nextToCapture++
 		if rec.gen == dirty.frozenGen { // otherwise it has been captured already
 			m.capture(rec)
@@ -371,7 +373,7 @@ func (m *Machine) capture(rec *record) {
 		dirty.dormant = append(dirty.dormant, rec.id)
 	}
 	rec.gen = 0 // the task has no uncaptured change
-	dirty.captured.push(change)
+	dirty.captured.Push(change)
 }
 
 // lastFrozenChunk returns the frozen generation's current chunk.
@@ -407,11 +409,11 @@ func (m *Machine) Frozen() *Checkpoint {
 // completeCheckpoint fills in the tasks and records of the captured checkpoint, in their final order.
 func (d *dirtySet) completeCheckpoint() {
 	checkpoint := d.checkpoint
-	tasks := make([]TaskChange, 0, d.captured.len()+len(checkpoint.removed))
-	for i := range d.captured.len() {
-		tasks = append(tasks, *d.captured.at(i))
+	tasks := make([]TaskChange, 0, d.captured.Len()+len(checkpoint.removed))
+	for i := range d.captured.Len() {
+		tasks = append(tasks, *d.captured.At(i))
 	}
-	d.captured = series[TaskChange]{}
+	d.captured = container.Series[TaskChange]{}
 
 	for _, id := range checkpoint.removed {
 		if _, isLive := checkpoint.reimported[id]; !isLive {
@@ -422,7 +424,7 @@ func (d *dirtySet) completeCheckpoint() {
 	checkpoint.reimported = nil
 
 	checkpoint.Records = lastVersions(&checkpoint.versions)
-	checkpoint.versions = series[Record]{}
+	checkpoint.versions = container.Series[Record]{}
 
 	slices.SortFunc(tasks, func(a, b TaskChange) int { return cmp.Compare(a.ID, b.ID) })
 	checkpoint.Tasks = tasks
@@ -486,7 +488,7 @@ func (m *Machine) evictPayload(id ID) {
 	if slot == 0 {
 		return
 	}
-	rec := m.tasks.at(slot)
+	rec := m.tasks.At(slot)
 	inMemory := rec.payload != 0
 	if !inMemory || !rec.hasFlag(flagPayloadOnDisk) {
 		return

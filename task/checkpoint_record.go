@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // This file collects the changed records for a checkpoint, which saves the changes since the
@@ -36,7 +38,7 @@ type recordKey struct {
 //
 // Invariant: order holds each key of has exactly once.
 type recordSet struct {
-	order series[recordKey]
+	order container.Series[recordKey]
 	has   map[recordKey]struct{}
 	peak  int // largest size that the set has had
 }
@@ -50,15 +52,15 @@ func (s *recordSet) add(k recordKey) {
 	if len(s.has) == n { // already present; comparing the sizes saves a second lookup
 		return
 	}
-	s.order.push(k)
+	s.order.Push(k)
 	s.peak = max(s.peak, n+1)
 }
 
 // take removes and returns the first key of a set that is not empty. Go maps never shrink, so a
 // large map is replaced once it is empty.
 func (s *recordSet) take() recordKey {
-	k := *s.order.at(0)
-	s.order.shift()
+	k := *s.order.At(0)
+	s.order.Shift()
 	delete(s.has, k)
 	if len(s.has) == 0 && s.peak > maxSpareSlots {
 		*s = newRecordSet()
@@ -98,13 +100,13 @@ func (m *Machine) Prepare(n int) bool {
 func (m *Machine) unprepared() int {
 	requests := &m.requests
 	unsaved := int(requests.end() - max(requests.firstUnsaved, requests.first))
-	return m.dirty.records.order.len() + len(requests.toDelete) + unsaved
+	return m.dirty.records.order.Len() + len(requests.toDelete) + unsaved
 }
 
 // encodeNext encodes the current version of one changed record. It returns false if there is none.
 func (m *Machine) encodeNext() bool {
 	d := &m.dirty
-	if d.records.order.len() > 0 {
+	if d.records.order.Len() > 0 {
 		k := d.records.take()
 		v := m.appendRecord(m.scratch[:0], k)
 		d.addVersion(k.kind, k.append(nil), v)
@@ -127,7 +129,7 @@ func (m *Machine) encodeNext() bool {
 	if requests.firstUnsaved == requests.end() {
 		return false
 	}
-	next := requests.entries.at(int(requests.firstUnsaved - requests.first))
+	next := requests.entries.At(int(requests.firstUnsaved - requests.first))
 	m.scratch = next.append(m.scratch[:0])
 	d.addVersion(KindRequest, requestKey(requests.firstUnsaved), m.scratch)
 	requests.firstUnsaved++
@@ -141,7 +143,7 @@ func (d *dirtySet) addVersion(kind Kind, key, value []byte) {
 	if value != nil {
 		r.Value = d.copyBytes(value)
 	}
-	d.versions.push(r)
+	d.versions.Push(r)
 }
 
 // encodeRest encodes all changes that Prepare has not encoded, the changes to the audit log, and
@@ -152,7 +154,7 @@ func (m *Machine) encodeRest() {
 	m.scratch = m.appendMeta(m.scratch[:0])
 	m.dirty.addVersion(KindMeta, []byte{0}, m.scratch)
 	for _, r := range m.audit.appendChanged(nil) {
-		m.dirty.versions.push(r)
+		m.dirty.versions.Push(r)
 	}
 	// The first Prepare of the next checkpoint must see no growth of the backlog, or it would
 	// encode all the intervening changes in one call.
@@ -160,14 +162,14 @@ func (m *Machine) encodeRest() {
 }
 
 // lastVersions returns the last version of each record, sorted by kind and key.
-func lastVersions(versions *series[Record]) []Record {
+func lastVersions(versions *container.Series[Record]) []Record {
 	type version struct {
 		Record
 		number int // position in versions; higher is newer
 	}
-	all := make([]version, versions.len())
+	all := make([]version, versions.Len())
 	for i := range all {
-		all[i] = version{*versions.at(i), i}
+		all[i] = version{*versions.At(i), i}
 	}
 	slices.SortFunc(all, func(a, b version) int {
 		return cmp.Or(compareRecords(a.Record, b.Record), cmp.Compare(a.number, b.number))

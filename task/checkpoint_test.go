@@ -106,7 +106,7 @@ func TestHashAheadBoundsHash(t *testing.T) {
 	}
 	stale := func() (tasks int) {
 		m.index.after(0, func(s slot) bool {
-			tasks += b2i(m.tasks.at(s).flags&flagNeedsRehash != 0)
+			tasks += b2i(m.tasks.At(s).flags&flagNeedsRehash != 0)
 			return true
 		})
 		return tasks
@@ -125,11 +125,11 @@ func TestHashAheadBoundsHash(t *testing.T) {
 		}
 		apply(again)
 		apply(&Reschedule{ID: ID(made/2 + 2), Delay: second}) // changes a task that was already hashed
-		if tasks, keys := stale(), m.fairKeys.hashes.stale.len(); tasks > maxStale+m.dirty.changedAgain.len() || keys > maxStale {
+		if tasks, keys := stale(), m.fairKeys.hashes.stale.Len(); tasks > maxStale+m.dirty.changedAgain.Len() || keys > maxStale {
 			t.Fatalf("after %d tasks, %d of them and %d fair keys are left to hash at once", made, tasks, keys)
 		}
 	}
-	if m.dirty.changedAgain.len() == 0 {
+	if m.dirty.changedAgain.Len() == 0 {
 		t.Error("no task changed again")
 	}
 	m.Hash()

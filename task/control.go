@@ -52,11 +52,11 @@ func (q *queue) countControl(m *Machine, bytes int) {
 
 // dropControls removes the holds and key limits of a queue that is being deleted.
 func (q *queue) dropControls(m *Machine) {
-	for q.holds.len() > 0 {
-		m.holds.end(m, q.holds.last())
+	for q.holds.Len() > 0 {
+		m.holds.end(m, q.holds.Last())
 	}
-	for q.limitedKeys.len() > 0 {
-		q.setOwnLimits(m, q.limitedKeys.last(), KeyLimits{})
+	for q.limitedKeys.Len() > 0 {
+		q.setOwnLimits(m, q.limitedKeys.Last(), KeyLimits{})
 	}
 }
 
@@ -69,7 +69,7 @@ type control interface {
 // growth implements control. Replacing a target's hold counts as no growth.
 func (c *HoldTasks) growth(m *Machine) (queueName string, bytes int) {
 	queue := m.queueNames[c.Queue]
-	exists := queue != nil && queue.holds.get(c.Target) != nil
+	exists := queue != nil && queue.holds.Get(c.Target) != nil
 	if exists {
 		return c.Queue, 0
 	}
@@ -84,7 +84,7 @@ func (c *SetKeyLimits) growth(m *Machine) (queueName string, bytes int) {
 	for i := range c.Keys {
 		change := &c.Keys[i]
 		setsLimit := change.apply(KeyLimits{}) != KeyLimits{}
-		exists := queue != nil && queue.limitedKeys.get(change.Key) != nil
+		exists := queue != nil && queue.limitedKeys.Get(change.Key) != nil
 		if setsLimit && !exists {
 			bytes += limitedKeyFootprint(change.Key)
 		}

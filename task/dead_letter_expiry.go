@@ -77,7 +77,7 @@ func (e *deadLetterExpiry) step(m *Machine) {
 		// A deletion earlier in this loop may have changed the task. Only then is the task missing,
 		// or its deletion refused, so the code is ignored.
 		if slot := m.index.get(id); slot != 0 {
-			_ = m.delete(slot, m.tasks.at(slot), DeadLetter)
+			_ = m.delete(slot, m.tasks.At(slot), DeadLetter)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (e *deadLetterExpiry) findExpired(m *Machine) (expired []ID) {
 			return true
 		}
 
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		expiry := m.expiresAt(rec)
 		hasExpired := expiry != 0 && expiry <= m.now
 		if !hasExpired || m.isStillNeeded(rec) {

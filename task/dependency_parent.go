@@ -187,7 +187,7 @@ func (m *Machine) outcomes(rec *record, copies map[ID][]byte) []ParentOutcome {
 	bytesLeft := maxParentResults
 	for i, edge := range edges {
 		if slot := m.index.get(edge.Parent); slot != 0 {
-			live := m.tasks.at(slot)
+			live := m.tasks.At(slot)
 			_, name := m.membership(live)
 			outcomes[i] = ParentOutcome{
 				ID:    edge.Parent,

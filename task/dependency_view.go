@@ -10,13 +10,13 @@ func (v View) Parents(id ID) []ParentOutcome {
 	if slot == 0 {
 		return nil
 	}
-	return v.m.outcomes(v.m.tasks.at(slot), map[ID][]byte{})
+	return v.m.outcomes(v.m.tasks.At(slot), map[ID][]byte{})
 }
 
 // HasUnmetDependency reports whether a task is a dead letter that the guard does not let start.
 func (v View) HasUnmetDependency(id ID) bool {
 	slot := v.m.index.get(id)
-	return slot != 0 && v.m.hasUnmetDependency(v.m.tasks.at(slot), nil /* retried */)
+	return slot != 0 && v.m.hasUnmetDependency(v.m.tasks.At(slot), nil /* retried */)
 }
 
 // RetryForecast predicts which tasks the guard refuses if they are retried one after another, and
@@ -32,7 +32,7 @@ func (f *RetryForecast) Refuses(v View, id ID) bool {
 	if slot == 0 {
 		return false
 	}
-	rec := m.tasks.at(slot)
+	rec := m.tasks.At(slot)
 	if m.hasUnmetDependency(rec, f.retried) {
 		return true
 	}

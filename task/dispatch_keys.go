@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // A task's dispatch keys decide when it may be leased, and by which worker:
@@ -68,7 +70,7 @@ func (m *Machine) dispatchKeysOf(c *cold) dispatchKeys {
 
 // dispatchKeyTable interns the dispatch keys of live tasks. The empty set of keys has the number 0.
 type dispatchKeyTable struct {
-	numbered[internedKeys]
+	container.Numbered[internedKeys]
 	byKey map[string]uint32 // by the encoding of the keys
 	key   []byte            // reused buffer for that encoding
 	bytes int               // estimated memory
@@ -89,18 +91,18 @@ type internedKeys struct {
 }
 
 func newDispatchKeyTable() dispatchKeyTable {
-	return dispatchKeyTable{numbered: newNumbered[internedKeys](), byKey: map[string]uint32{}}
+	return dispatchKeyTable{Numbered: container.NewNumbered[internedKeys](), byKey: map[string]uint32{}}
 }
 
 // acquire returns the number of a set of keys, and adds a reference to it. The strings in keys are
 // cloned.
-func (t *dispatchKeyTable) acquire(keys dispatchKeys, requirements *interner[string]) uint32 {
+func (t *dispatchKeyTable) acquire(keys dispatchKeys, requirements *container.Interner[string]) uint32 {
 	if keys.isZero() {
 		return 0
 	}
 	t.key = keys.append(t.key[:0])
 	if number, ok := t.byKey[string(t.key)]; ok {
-		t.at(number).refs++
+		t.At(number).refs++
 		return number
 	}
 
@@ -113,21 +115,21 @@ func (t *dispatchKeyTable) acquire(keys dispatchKeys, requirements *interner[str
 	}
 	if len(keys.require) > 0 {
 		encoded := appendLabels(nil, keys.require)
-		interned.requirement = requirements.acquire(string(encoded))
+		interned.requirement = requirements.Acquire(string(encoded))
 	}
 
-	number := t.add(interned)
+	number := t.Add(interned)
 	t.bytes += interned.footprint()
 	t.byKey[interned.key] = number
 	return number
 }
 
 // release removes a reference that acquire added, and drops the set of keys with the last one.
-func (t *dispatchKeyTable) release(number uint32, requirements *interner[string]) {
+func (t *dispatchKeyTable) release(number uint32, requirements *container.Interner[string]) {
 	if number == 0 {
 		return
 	}
-	interned := t.at(number)
+	interned := t.At(number)
 	interned.refs--
 	if interned.refs > 0 {
 		return
@@ -136,9 +138,9 @@ func (t *dispatchKeyTable) release(number uint32, requirements *interner[string]
 	delete(t.byKey, interned.key)
 	t.bytes -= interned.footprint()
 	if interned.requirement != 0 {
-		requirements.release(interned.requirement)
+		requirements.Release(interned.requirement)
 	}
-	t.drop(number)
+	t.Drop(number)
 }
 
 // satisfies reports whether the session has all required labels. If the requirements start with
@@ -179,7 +181,7 @@ const poolLabel = "pool"
 func (m *Machine) enableFairKeys() {
 	var moving []slot // pending tasks that belong in another lane
 	m.index.after(0, func(slot slot) bool {
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		if rec.cold == 0 {
 			return true
 		}
@@ -201,7 +203,7 @@ func (m *Machine) enableFairKeys() {
 
 	// The tasks move by ascending order, so that each is appended to its new lane.
 	slices.SortFunc(moving, func(a, b slot) int {
-		return cmp.Compare(m.tasks.at(a).order, m.tasks.at(b).order)
+		return cmp.Compare(m.tasks.At(a).order, m.tasks.At(b).order)
 	})
 	for _, slot := range moving {
 		m.relinkWithKeys(slot)
@@ -210,7 +212,7 @@ func (m *Machine) enableFairKeys() {
 
 // relinkWithKeys sets the dispatch keys of a pending task that has none, and moves it to their lane.
 func (m *Machine) relinkWithKeys(slot slot) {
-	rec := m.tasks.at(slot)
+	rec := m.tasks.At(slot)
 	cold := m.coldOf(rec)
 	m.touch(slot, rec)
 

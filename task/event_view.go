@@ -153,7 +153,7 @@ func (v View) event(stored *eventRecord) Event {
 		At:       stored.at,
 		ID:       stored.id,
 		Queue:    v.nameOf(stored.queue),
-		TaskKind: *v.m.kinds.at(stored.taskKind),
+		TaskKind: *v.m.kinds.At(stored.taskKind),
 		From:     stored.from,
 		To:       stored.to,
 		Attempt:  stored.attempt,

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // A task with a FailureHandler creates a failure task in the transition that makes it a dead
@@ -147,7 +149,7 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 		priority = 0 // otherwise the failure tasks would use up the rate, and make further tasks expire
 	}
 
-	s, r := m.tasks.alloc()
+	s, r := m.tasks.Alloc()
 	r.id = m.nextID
 	r.enqueued = m.now
 	m.nextID++
@@ -157,7 +159,7 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 		m.takePayload(r, m.arena.get(dead.payload, int(dead.payloadLen)))
 	}
 	shape := shape{
-		queue: q.number, kind: m.kinds.acquire(of.handler.Kind), priority: priority,
+		queue: q.number, kind: m.kinds.Acquire(of.handler.Kind), priority: priority,
 		keys: m.dispatchKeys.acquire(m.dispatchKeysOf(&c), &m.requirements),
 	}
 	m.applyHandlerLimits(r, &shape, q)
@@ -177,7 +179,7 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 // hasRate reports whether a rate limits the starts of a queue's tasks with a fair key, which may be
 // empty.
 func (q *queue) hasRate(key string) bool {
-	hasKeyRate := !q.settings.KeyRate.IsZero() || !q.limitedKeys.get(key).ownLimits().Rate.IsZero()
+	hasKeyRate := !q.settings.KeyRate.IsZero() || !q.limitedKeys.Get(key).ownLimits().Rate.IsZero()
 	return !q.settings.Rate.IsZero() || (key != "" && hasKeyRate)
 }
 
@@ -206,12 +208,12 @@ type roomWaiters []queueWaiters
 
 type queueWaiters struct {
 	queue string
-	tasks heap[waitingTask, *waitingTask]
+	tasks container.Heap[waitingTask, *waitingTask]
 }
 
 type waitingTask ID
 
-func (w *waitingTask) before(o *waitingTask) bool { return *w < *o }
+func (w *waitingTask) Before(o *waitingTask) bool { return *w < *o }
 
 func (l roomWaiters) find(queue string) (int, bool) {
 	return slices.BinarySearchFunc(l, queue, func(w queueWaiters, name string) int { return cmp.Compare(w.queue, name) })
@@ -222,13 +224,13 @@ func (l *roomWaiters) add(queue string, id ID) {
 	if !found {
 		*l = slices.Insert(*l, i, queueWaiters{queue: strings.Clone(queue)})
 	}
-	(*l)[i].tasks.push(waitingTask(id))
+	(*l)[i].tasks.Push(waitingTask(id))
 }
 
 // frontOf returns the slot of the oldest task in w, or 0 if that task no longer waits.
 func (m *Machine) frontOf(w *queueWaiters) slot {
-	if s := m.index.get(ID(w.tasks[0])); s != 0 && m.tasks.at(s).state == Blocked {
-		if c := m.coldOf(m.tasks.at(s)); c.awaitedQueue() == w.queue {
+	if s := m.index.get(ID(w.tasks[0])); s != 0 && m.tasks.At(s).state == Blocked {
+		if c := m.coldOf(m.tasks.At(s)); c.awaitedQueue() == w.queue {
 			return s
 		}
 	}
@@ -242,7 +244,7 @@ func (m *Machine) isAwaited(queue string) bool {
 	if !found {
 		return false
 	}
-	for w := &m.roomWaiters[i]; len(w.tasks) > 0; w.tasks.pop() {
+	for w := &m.roomWaiters[i]; len(w.tasks) > 0; w.tasks.Pop() {
 		if m.frontOf(w) != 0 {
 			return true
 		}
@@ -255,7 +257,7 @@ func (m *Machine) isAwaited(queue string) bool {
 func (m *Machine) mayAdmitWaiters() bool {
 	return slices.ContainsFunc(m.roomWaiters, func(w queueWaiters) bool {
 		s := m.frontOf(&w)
-		return s == 0 || m.hasRoom(w.queue, m.tasks.at(s))
+		return s == 0 || m.hasRoom(w.queue, m.tasks.At(s))
 	})
 }
 
@@ -269,12 +271,12 @@ func (m *Machine) stepRoomWaiters(limit int) {
 		w := &m.roomWaiters[i]
 		for len(w.tasks) > 0 && limit > 0 && m.budget > 0 {
 			s := m.frontOf(w)
-			if s != 0 && !m.hasRoom(w.queue, m.tasks.at(s)) {
+			if s != 0 && !m.hasRoom(w.queue, m.tasks.At(s)) {
 				break
 			}
-			w.tasks.pop()
+			w.tasks.Pop()
 			if s != 0 {
-				m.admitWaiter(s, m.tasks.at(s), w.queue)
+				m.admitWaiter(s, m.tasks.At(s), w.queue)
 				limit--
 				m.budget--
 			}

@@ -18,7 +18,7 @@ type FailureStreak struct {
 func (v View) FailureStreak(queue string) (found FailureStreak) {
 	if q, ok := v.m.queueNames[queue]; ok && q.streak.tasks > 0 && !q.streak.isLoneStraggler() {
 		found = FailureStreak{Failures: q.streak.failures, Tasks: q.streak.tasks, Since: q.streak.since}
-		if s := v.m.index.get(q.streak.last); s != 0 && v.m.streakOfTask(v.m.tasks.at(s)) == &q.streak {
+		if s := v.m.index.get(q.streak.last); s != 0 && v.m.streakOfTask(v.m.tasks.At(s)) == &q.streak {
 			found.Last = q.streak.last
 		}
 	}
@@ -32,6 +32,6 @@ func (v View) HandlerQueue(id ID) string {
 	if s == 0 {
 		return ""
 	}
-	c := v.m.coldOf(v.m.tasks.at(s))
+	c := v.m.coldOf(v.m.tasks.At(s))
 	return cmp.Or(c.handler.Queue, c.awaitedQueue())
 }

@@ -4,6 +4,8 @@ import (
 	"iter"
 	"math/bits"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // fairKey is the state of one fair key in a queue. The tasks without a key share one fairKey, to
@@ -57,7 +59,7 @@ func (p roundPlace) precedes(other roundPlace) bool {
 
 // fairKeyTable holds the fair keys of all queues.
 type fairKeyTable struct {
-	numbered[*fairKey]
+	container.Numbered[*fairKey]
 	byKey    map[queueKey]uint32
 	byStored map[uniqueKey]uint32
 	hashes   hashSum
@@ -75,13 +77,13 @@ const keySizes = 33
 func (t *fairKey) size() int { return bits.Len32(t.pending) }
 
 func newFairKeyTable() fairKeyTable {
-	return fairKeyTable{numbered: newNumbered[*fairKey](), byKey: map[queueKey]uint32{}, byStored: map[uniqueKey]uint32{}}
+	return fairKeyTable{Numbered: container.NewNumbered[*fairKey](), byKey: map[queueKey]uint32{}, byStored: map[uniqueKey]uint32{}}
 }
 
 // each yields all fair keys.
 func (ts *fairKeyTable) each(yield func(*fairKey) bool) {
-	for i := range ts.top() {
-		if t := ts.get(uint32(i)); t != nil && !yield(t) {
+	for i := range ts.Top() {
+		if t := ts.Get(uint32(i)); t != nil && !yield(t) {
 			return
 		}
 	}
@@ -92,7 +94,7 @@ func (ts *fairKeyTable) of(q *queue) iter.Seq[*fairKey] {
 	return func(yield func(*fairKey) bool) {
 		for _, n := range &q.keysBySize {
 			for n != 0 {
-				t := ts.get(n)
+				t := ts.Get(n)
 				n = t.next
 				if !yield(t) {
 					return
@@ -108,7 +110,7 @@ func (ts *fairKeyTable) link(q *queue, t *fairKey) {
 	t.prev = 0
 	t.next = *head
 	if t.next != 0 {
-		ts.get(t.next).prev = t.number
+		ts.Get(t.next).prev = t.number
 	}
 	*head = t.number
 }
@@ -116,10 +118,10 @@ func (ts *fairKeyTable) link(q *queue, t *fairKey) {
 // unlink removes a key from the list for its size.
 func (ts *fairKeyTable) unlink(q *queue, t *fairKey) {
 	if t.next != 0 {
-		ts.get(t.next).prev = t.prev
+		ts.Get(t.next).prev = t.prev
 	}
 	if t.prev != 0 {
-		ts.get(t.prev).next = t.next
+		ts.Get(t.prev).next = t.next
 	} else {
 		q.keysBySize[t.size()] = t.next
 	}
@@ -139,14 +141,14 @@ func (ts *fairKeyTable) setPending(q *queue, t *fairKey, n uint32) {
 // fairKeyFor returns a queue's fair key, creating it with a copy of key if necessary.
 func (m *Machine) fairKeyFor(q *queue, key string) *fairKey {
 	if key == "" && q.emptyKey != 0 {
-		return m.fairKeys.get(q.emptyKey)
+		return m.fairKeys.Get(q.emptyKey)
 	}
 	ts := &m.fairKeys
 	if n, ok := ts.byKey[queueKey{q.number, key}]; ok {
-		return ts.get(n)
+		return ts.Get(n)
 	}
 	t := &fairKey{at: queueKey{q.number, strings.Clone(key)}, weight: q.settings.weightOf(key), stored: makeUniqueKey(q.number, key)}
-	t.number = ts.add(t)
+	t.number = ts.Add(t)
 	ts.byKey[t.at] = t.number
 	ts.byStored[t.stored] = t.number
 	ts.link(q, t)
@@ -158,7 +160,7 @@ func (m *Machine) fairKeyFor(q *queue, key string) *fairKey {
 
 // fairKeyOf is fairKeyFor with the result cached in f.
 func (m *Machine) fairKeyOf(q *queue, f *internedKeys) *fairKey {
-	if t := m.fairKeys.get(f.keyHint); t != nil && t.at.queue == q.number && t.at.key == f.fairKey {
+	if t := m.fairKeys.Get(f.keyHint); t != nil && t.at.queue == q.number && t.at.key == f.fairKey {
 		return t
 	}
 	t := m.fairKeyFor(q, f.fairKey)
@@ -181,7 +183,7 @@ func (m *Machine) dropFairKey(t *fairKey) {
 	delete(ts.byKey, t.at)
 	delete(ts.byStored, t.stored)
 	ts.unlink(m.queues[t.at.queue], t)
-	ts.drop(t.number)
+	ts.Drop(t.number)
 }
 
 // isStored reports whether the key has state that cannot be derived from its tasks, and therefore

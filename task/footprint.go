@@ -72,13 +72,13 @@ const (
 // liveTaskFootprint estimates the memory of the live tasks and their indexes, including the fair
 // keys that have no controls.
 func liveTaskFootprint(m *Machine) int {
-	keys := max(m.fairKeys.live()-m.fairKeys.controlled, 0)
-	dispatch := keys*fairKeyFootprint + m.singletons.live()*singletonFootprint + m.tree.live()*nodeFootprint
-	stages := max(len(m.stages.all)-len(m.stages.free), m.requirements.held.live())
-	kinds := min(m.kinds.held.live(), m.tasks.shapes.held.live()) // any further kinds are referenced only by events
-	return int(m.tasks.live)*taskFootprint + m.tasks.cold.total + m.meter.footprint() +
-		m.tasks.shapes.held.live()*shapeFootprint + kinds*(kindFootprint+cohortFootprint) +
-		m.dispatchKeys.bytes + max(dispatch, m.dispatchKeys.live()*laneFootprint) + stages*stageFootprint +
+	keys := max(m.fairKeys.Live()-m.fairKeys.controlled, 0)
+	dispatch := keys*fairKeyFootprint + m.singletons.Live()*singletonFootprint + m.tree.Live()*nodeFootprint
+	stages := max(len(m.stages.all)-len(m.stages.free), m.requirements.Live())
+	kinds := min(m.kinds.Live(), m.tasks.shapes.Live()) // any further kinds are referenced only by events
+	return int(m.tasks.Live())*taskFootprint + m.tasks.cold.total + m.meter.footprint() +
+		m.tasks.shapes.Live()*shapeFootprint + kinds*(kindFootprint+cohortFootprint) +
+		m.dispatchKeys.bytes + max(dispatch, m.dispatchKeys.Live()*laneFootprint) + stages*stageFootprint +
 		len(m.blockedOn)*blockedChildrenFootprint
 }
 

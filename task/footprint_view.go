@@ -28,7 +28,7 @@ func (v View) LargestQueue() (name string, bytes uint64) {
 // JournalFootprint returns the memory of a live task's journal.
 func (v View) JournalFootprint(id ID) int {
 	if s := v.m.index.get(id); s != 0 {
-		return len(v.m.journalOf(v.m.tasks.at(s)))
+		return len(v.m.journalOf(v.m.tasks.At(s)))
 	}
 	return 0
 }
@@ -72,8 +72,8 @@ type Usage struct {
 func (v View) Usage() []Usage {
 	m := v.m
 	var oldestRequest Time
-	if m.requests.entries.len() > 0 {
-		oldestRequest = m.requests.entries.at(0).at
+	if m.requests.entries.Len() > 0 {
+		oldestRequest = m.requests.entries.At(0).at
 	}
 
 	usage := []Usage{
@@ -83,7 +83,7 @@ func (v View) Usage() []Usage {
 	usage = append(usage, m.schedules.usage()...)
 	usage = append(usage, m.operations.usage())
 	usage = append(usage, m.documents.usage(m)...)
-	usage = append(usage, evictingLimit("request_ids", m.requests.entries.len(), m.requests.limit, oldestRequest))
+	usage = append(usage, evictingLimit("request_ids", m.requests.entries.Len(), m.requests.limit, oldestRequest))
 	usage = append(usage, m.audit.usage(m)...)
 	usage = append(usage, evictingLimit("producers", len(m.producers), m.bounds.producers, m.producersByUse.oldest().since))
 	usage = append(usage, m.workflows.usage(m)...)

@@ -1,6 +1,10 @@
 package task
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/rowlock/rowlock/task/internal/container"
+)
 
 // A task that finishes leaves memory and joins its queue's history, where it gets the next sequence
 // number. The history is in the state file. In memory, a queue keeps only the totals of consecutive
@@ -45,7 +49,7 @@ type history struct {
 	corrections []historyCorrection
 
 	// holds is a heap of the oldest sequence that each unfinished batch needs.
-	holds indexed[*resultHold, bySequence]
+	holds container.IndexedHeap[*resultHold, bySequence]
 }
 
 // historyBlock is a run of finished tasks that is dropped as a whole.
@@ -232,7 +236,7 @@ func (q *queue) retentionDeadline() Time {
 // armRetention sets the alarm for the deadline of the oldest block.
 func (m *Machine) armRetention(queue *queue) {
 	queue.history.alarmAt = queue.retentionDeadline()
-	m.alarms.push(alarm{at: queue.history.alarmAt, kind: alarmRetention, id: uint64(queue.number)})
+	m.alarms.Push(alarm{at: queue.history.alarmAt, kind: alarmRetention, id: uint64(queue.number)})
 }
 
 // invalidateRetentionAlarm invalidates a queue's retention alarm if, after a change of retention,

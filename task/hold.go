@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // A hold stops the leasing of a queue's tasks: all of them, those of one kind, or those of one
@@ -75,9 +77,9 @@ type hold struct {
 // Invariant: byStored has every hold, ending has those with an end, and queue.holds has those of
 // each queue.
 type holdTable struct {
-	byStored map[uniqueKey]*hold   // by key in the state file
-	ending   indexed[*hold, byEnd] // a heap, earliest end first
-	hashes   hashSum               // the holds' part of the state hash
+	byStored map[uniqueKey]*hold                 // by key in the state file
+	ending   container.IndexedHeap[*hold, byEnd] // a heap, earliest end first
+	hashes   hashSum                             // the holds' part of the state hash
 }
 
 func newHoldTable() holdTable { return holdTable{byStored: map[uniqueKey]*hold{}} }
@@ -85,18 +87,18 @@ func newHoldTable() holdTable { return holdTable{byStored: map[uniqueKey]*hold{}
 // byEnd orders holds by their ends, and breaks ties in the same way on every member.
 type byEnd struct{}
 
-func (byEnd) less(a, b *hold) bool {
+func (byEnd) Less(a, b *hold) bool {
 	if a.Until != b.Until {
 		return a.Until < b.Until
 	}
-	return cmp.Or(cmp.Compare(a.queue, b.queue), a.compare(b.Target)) < 0
+	return cmp.Or(cmp.Compare(a.queue, b.queue), a.Compare(b.Target)) < 0
 }
 
-// setPosition records where the heap has moved a hold, so that touch finds it without a search.
-func (byEnd) setPosition(hold *hold, place int) { hold.place = uint32(place) }
+// SetPosition records where the heap has moved a hold, so that touch finds it without a search.
+func (byEnd) SetPosition(hold *hold, place int) { hold.place = uint32(place) }
 
-// compare orders the holds of a queue by scope, and then by name.
-func (h *hold) compare(target HoldTarget) int {
+// Compare orders the holds of a queue by scope, and then by name.
+func (h *hold) Compare(target HoldTarget) int {
 	return cmp.Or(
 		cmp.Compare(h.Target.Scope, target.Scope),
 		strings.Compare(h.Target.Name, target.Name),
@@ -118,7 +120,7 @@ func (t HoldTarget) storedKey(queue uint32) uniqueKey {
 // replace. The hold that ends later prevails. If both end together, an operator can replace the
 // current one, but a handler cannot.
 func (q *queue) hasPrevailingHold(next *ActiveHold) bool {
-	current := q.holds.get(next.Target)
+	current := q.holds.Get(next.Target)
 	if current == nil {
 		return false
 	}
@@ -135,7 +137,7 @@ func (t *holdTable) place(m *Machine, queue *queue, next ActiveHold) {
 		return
 	}
 
-	placed := queue.holds.get(next.Target)
+	placed := queue.holds.Get(next.Target)
 	if placed == nil {
 		placed = t.add(m, queue, next.Target)
 	} else {
@@ -157,7 +159,7 @@ func (t *holdTable) add(m *Machine, queue *queue, target HoldTarget) *hold {
 	added := &hold{queue: queue.number, stored: target.storedKey(queue.number)}
 	added.Target = HoldTarget{Scope: target.Scope, Name: strings.Clone(target.Name)}
 	t.byStored[added.stored] = added
-	queue.holds.add(added.Target, added)
+	queue.holds.Add(added.Target, added)
 	added.Target.mark(m, queue, true /* held */)
 	return added
 }
@@ -173,11 +175,11 @@ func (t *holdTable) touch(m *Machine, hold *hold) {
 	index := int(hold.place) - 1
 	switch {
 	case hasEnd && inHeap:
-		t.ending.fix(byEnd{}, index)
+		t.ending.Fix(byEnd{}, index)
 	case hasEnd:
-		t.ending.add(byEnd{}, hold)
+		t.ending.Add(byEnd{}, hold)
 	case inHeap:
-		t.ending.remove(byEnd{}, index)
+		t.ending.Remove(byEnd{}, index)
 	}
 }
 
@@ -188,7 +190,7 @@ func (t *holdTable) end(m *Machine, hold *hold) {
 	t.touch(m, hold)
 	t.hashes.drop(hold)
 	delete(t.byStored, hold.stored)
-	queue.holds.remove(hold.Target)
+	queue.holds.Remove(hold.Target)
 	queue.countControl(m, -hold.footprint())
 
 	hold.Target.mark(m, queue, false /* held */)

@@ -67,7 +67,7 @@ func (c *checker) holds() {
 // checkQueueHolds checks that a queue's holds are indexed, and adds them to total. It returns the
 // number of held kinds and the memory of the holds.
 func (c *checker) checkQueueHolds(queue *queue, total *controlRecount) (heldKinds, bytes int) {
-	for hold := range queue.holds.from(HoldTarget{}) {
+	for hold := range queue.holds.From(HoldTarget{}) {
 		hasEnd := hold.Until != 0
 		total.holds++
 		total.endingHolds += b2i(hasEnd)
@@ -94,8 +94,8 @@ func (c *checker) checkControlledKeys(queue *queue, total *controlRecount) (byte
 			bytes += limitedKeyFootprint(name)
 		}
 
-		hasHold := queue.holds.get(HoldTarget{HoldKey, name}) != nil
-		listedAsLimited := queue.limitedKeys.get(name) == key
+		hasHold := queue.holds.Get(HoldTarget{HoldKey, name}) != nil
+		listedAsLimited := queue.limitedKeys.Get(name) == key
 		if key.held != hasHold || hasLimits != listedAsLimited {
 			c.report("queue "+queue.name, 0,
 				"fair key %q has a wrong mark for its hold or limits", name)
@@ -107,7 +107,7 @@ func (c *checker) checkControlledKeys(queue *queue, total *controlRecount) (byte
 // checkHeldClass checks the held flag of a class, and the task counts of the class and its shares.
 func (c *checker) checkHeldClass(queue *queue, class uint32) {
 	tree := &c.m.tree
-	classNode := tree.at(class)
+	classNode := tree.At(class)
 	if classNode.children == nil {
 		return // checker.lanes reports this damage
 	}
@@ -117,7 +117,7 @@ func (c *checker) checkHeldClass(queue *queue, class uint32) {
 
 	unheld := int64(0)
 	for _, share := range tree.children(class) {
-		shareNode := tree.at(share)
+		shareNode := tree.At(share)
 		key := c.fairKeyOfShare(shareNode)
 		if shareNode.children == nil || key == nil {
 			continue // checker.lanes reports this damage
@@ -125,7 +125,7 @@ func (c *checker) checkHeldClass(queue *queue, class uint32) {
 
 		tasks := int64(0)
 		for _, lane := range tree.children(share) {
-			tasks += int64(tree.at(lane).count)
+			tasks += int64(tree.At(lane).count)
 		}
 		c.expect("lanes", 0, "the number of tasks of a share", int64(shareNode.children.tasks), tasks)
 		if !key.held {

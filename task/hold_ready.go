@@ -24,8 +24,8 @@ func (t *fairKey) markHeld(m *Machine, q *queue, held bool) {
 	t.held = held
 	m.fairKeys.controlled += sign * b2i(t.own == nil)
 	for _, i := range t.shares {
-		share := m.tree.at(i)
-		class := m.tree.at(share.parent)
+		share := m.tree.At(i)
+		class := m.tree.At(share.parent)
 		tasks := sign * int(share.children.tasks)
 		class.children.tasks -= uint32(tasks)
 		if !class.held {
@@ -41,7 +41,7 @@ func (q *queue) markKindHeld(m *Machine, kind string, held bool) {
 	sign := 2*b2i(held) - 1
 	q.heldKinds += sign
 	for number := range m.classesOfKind(q, kind) {
-		class := m.tree.at(number)
+		class := m.tree.At(number)
 		class.held = held
 		q.heldTasks += sign * int(class.children.tasks)
 		m.updateNode(number, m.tree.contribution(number))
@@ -51,9 +51,9 @@ func (q *queue) markKindHeld(m *Machine, kind string, held bool) {
 // classesOfKind yields the classes of a queue whose tasks have the given kind, open or not.
 func (m *Machine) classesOfKind(q *queue, kind string) iter.Seq[uint32] {
 	return func(yield func(uint32) bool) {
-		number, known := m.kinds.numbers[kind]
+		number, known := m.kinds.Lookup(kind)
 		for _, class := range q.classes {
-			if known && m.tree.at(class).index == number && !yield(class) {
+			if known && m.tree.At(class).index == number && !yield(class) {
 				return
 			}
 		}
@@ -62,12 +62,12 @@ func (m *Machine) classesOfKind(q *queue, kind string) iter.Seq[uint32] {
 
 // isKindHeld reports whether the queue has a hold on the kind with the given number.
 func (q *queue) isKindHeld(m *Machine, kind uint32) bool {
-	return q.heldKinds > 0 && q.holds.get(HoldTarget{HoldKind, *m.kinds.at(kind)}) != nil
+	return q.heldKinds > 0 && q.holds.Get(HoldTarget{HoldKind, *m.kinds.At(kind)}) != nil
 }
 
 // countInShare counts a task that enters (+1) or leaves (-1) a share of a fair key.
 func (t *tree) countInShare(q *queue, key *fairKey, share *node, change int) {
-	class := t.at(share.parent)
+	class := t.At(share.parent)
 	share.children.tasks += uint32(change)
 	if !key.held {
 		class.children.tasks += uint32(change)
@@ -92,7 +92,7 @@ func (m *Machine) waitForHold(s slot, r *record) {
 // has several tasks of a key when the key is held. They return in the order of their IDs, whatever
 // the order of their outcomes.
 func (m *Machine) placeReturned(r *record) {
-	if m.queueOf(r).holds.get(HoldTarget{HoldKey, m.keysOf(r).fairKey}) == nil {
+	if m.queueOf(r).holds.Get(HoldTarget{HoldKey, m.keysOf(r).fairKey}) == nil {
 		m.placeFirst(r)
 		return
 	}

@@ -4,11 +4,11 @@ package task
 // returns the one that ends last.
 func (v View) HoldOn(id ID) (last ActiveHold, held bool) {
 	slot := v.m.index.get(id)
-	if slot == 0 || !waits(v.m.tasks.at(slot).state) {
+	if slot == 0 || !waits(v.m.tasks.At(slot).state) {
 		return ActiveHold{}, false
 	}
 
-	rec := v.m.tasks.at(slot)
+	rec := v.m.tasks.At(slot)
 	queue := v.m.queueOf(rec)
 	targets := [...]HoldTarget{
 		{Scope: HoldKey, Name: v.m.keysOf(rec).fairKey},
@@ -16,7 +16,7 @@ func (v View) HoldOn(id ID) (last ActiveHold, held bool) {
 		{Scope: HoldQueue},
 	}
 	for _, target := range targets {
-		hold := queue.holds.get(target)
+		hold := queue.holds.Get(target)
 		if hold == nil {
 			continue
 		}
@@ -34,7 +34,7 @@ func (v View) HoldOf(queue string, target HoldTarget) (ActiveHold, bool) {
 	if q == nil {
 		return ActiveHold{}, false
 	}
-	hold := q.holds.get(target)
+	hold := q.holds.Get(target)
 	if hold == nil {
 		return ActiveHold{}, false
 	}
@@ -48,10 +48,10 @@ func (v View) QueueHolds(queue string) (list []ActiveHold) {
 		return nil
 	}
 
-	if hold := q.holds.get(HoldTarget{Scope: HoldQueue}); hold != nil {
+	if hold := q.holds.Get(HoldTarget{Scope: HoldQueue}); hold != nil {
 		list = append(list, hold.ActiveHold)
 	}
-	for hold := range q.holds.from(HoldTarget{Scope: HoldKind}) {
+	for hold := range q.holds.From(HoldTarget{Scope: HoldKind}) {
 		if hold.Target.Scope == HoldKind {
 			list = append(list, hold.ActiveHold)
 		}

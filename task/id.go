@@ -19,7 +19,7 @@ var ErrBadID = errors.New("not a task ID: want 13 characters of Crockford base32
 // the IDs.
 func (id ID) String() string { return protocol.FormatID(uint64(id)) }
 
-func (id ID) compare(other ID) int { return cmp.Compare(id, other) }
+func (id ID) Compare(other ID) int { return cmp.Compare(id, other) }
 
 // MarshalText encodes the ID as String does.
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }

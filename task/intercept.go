@@ -34,7 +34,7 @@ func (m *Machine) alwaysAccepts(t *NewTask) bool {
 // of a task.
 func (m *Machine) isIndependent(id ID) bool {
 	s := m.index.get(id)
-	return s == 0 || (m.blockedOn[id] == nil && m.tasks.at(s).flags&(flagHoldsUnique|flagFromSchedule|flagWorkflow|flagBatch|flagJoined) == 0)
+	return s == 0 || (m.blockedOn[id] == nil && m.tasks.At(s).flags&(flagHoldsUnique|flagFromSchedule|flagWorkflow|flagBatch|flagJoined) == 0)
 }
 
 // Skip consumes the IDs that a command would have assigned, so that later commands assign the same

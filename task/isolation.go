@@ -73,7 +73,7 @@ func (m *Machine) admitted(s *session) risks {
 func (m *Machine) announceUnisolated() {
 	for q := range m.allQueues() {
 		for _, class := range q.classes {
-			if m.tree.at(class).risk == riskDiedOnce {
+			if m.tree.At(class).risk == riskDiedOnce {
 				m.announce(q)
 			}
 		}

@@ -41,10 +41,10 @@ func (t *NewTask) isNewChild() bool { return t.SpawnedBy != 0 && t.SpawnedBy == 
 // meaning and its limits only within a queue, so a child in another queue inherits none.
 func (m *Machine) inheritedKey(child *NewTask) string {
 	slot := m.index.get(child.SpawnedBy)
-	if slot == 0 || m.level < levelInheritedKeys || m.queueOf(m.tasks.at(slot)).name != child.Queue {
+	if slot == 0 || m.level < levelInheritedKeys || m.queueOf(m.tasks.At(slot)).name != child.Queue {
 		return ""
 	}
-	return m.keysOf(m.tasks.at(slot)).fairKey
+	return m.keysOf(m.tasks.At(slot)).fairKey
 }
 
 // spawnerOf returns the task that spawned rec, or 0.
@@ -63,7 +63,7 @@ func (m *Machine) liveChild(parent *record, entry entry) *record {
 	if slot == 0 {
 		return nil
 	}
-	child := m.tasks.at(slot)
+	child := m.tasks.At(slot)
 	if m.spawnerOf(child) != parent.id || !child.youngerThan(parent) {
 		return nil
 	}
@@ -101,7 +101,7 @@ func (m *Machine) childEnded(parentID, childID ID, state EntryState, value []byt
 	if slot == 0 {
 		return
 	}
-	parent := durable(slot, m.tasks.at(slot))
+	parent := durable(slot, m.tasks.At(slot))
 
 	offset, stale, racing := m.journalOf(parent.rec).findChild(childID)
 	if racing && offset != 0 {
@@ -240,7 +240,7 @@ func (m *Machine) cancelAbandoned(id ID) {
 	if slot == 0 {
 		return
 	}
-	child := m.tasks.at(slot)
+	child := m.tasks.At(slot)
 	if child.flags&flagChild == 0 {
 		return
 	}

@@ -32,7 +32,7 @@ func (v View) JournalChanges(id ID, since []byte, after uint32, budget int) Jour
 	if s == 0 {
 		return JournalChanges{}
 	}
-	j := v.m.journalOf(v.m.tasks.at(s))
+	j := v.m.journalOf(v.m.tasks.At(s))
 	out := JournalChanges{Version: j.version(), Unchanged: j.unchangedSince(since)}
 	rest := out.Unchanged
 	unchanged := func(e entry) bool {
@@ -41,7 +41,7 @@ func (v View) JournalChanges(id ID, since []byte, after uint32, budget int) Jour
 		}
 		return len(rest) > 0 && rest[0].First <= e.number()
 	}
-	out.JournalPage = v.m.workerPage(v.m.tasks.at(s), unchanged, after, budget)
+	out.JournalPage = v.m.workerPage(v.m.tasks.At(s), unchanged, after, budget)
 	return out
 }
 

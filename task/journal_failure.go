@@ -200,7 +200,7 @@ func (d durableTask) undoParentFailure(m *Machine) {
 		return
 	}
 
-	parent := m.tasks.at(slot)
+	parent := m.tasks.At(slot)
 	journal := m.journalOf(parent)
 	offset := journal.ofChild(d.rec.id)
 	if offset == 0 {

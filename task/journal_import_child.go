@@ -67,7 +67,7 @@ func (m *Machine) followMovedParent(childSlot slot, parent *record, e *JournalEn
 		return
 	}
 
-	child := m.tasks.at(childSlot)
+	child := m.tasks.At(childSlot)
 	cold := m.coldOf(child)
 	if cold.spawner == 0 || cold.spawner == parent.id {
 		return
@@ -88,7 +88,7 @@ func (d durableTask) rejoinParent(m *Machine) {
 	if slot == 0 {
 		return
 	}
-	parent := m.tasks.at(slot)
+	parent := m.tasks.At(slot)
 	journal := m.journalOf(parent)
 	offset := journal.ofChild(d.rec.id)
 	if offset == 0 {

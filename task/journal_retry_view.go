@@ -20,7 +20,7 @@ func (v View) StandingFailures(id ID, limit int) (failures []StandingFailure, to
 		return nil, 0
 	}
 
-	journal := v.m.journalOf(v.m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.At(slot))
 	standing := journal.standingFailures()
 	recent := standing[max(0, len(standing)-limit):]
 	for _, e := range slices.Backward(recent) {
@@ -80,7 +80,7 @@ func (v View) RetryProspects(id ID, since Time) []JournalEntry {
 		return nil
 	}
 
-	journal := v.m.journalOf(v.m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.At(slot))
 	numbers := journal.numbers(func(e entry) bool {
 		completedChild := e.kind() == EntryChild && e.state() == EntryDone
 		return journal.provisional(e) || (completedChild && e.ended() > since)
@@ -95,7 +95,7 @@ func (v View) FailedChild(c *Rewind) ID {
 	if slot == 0 {
 		return 0
 	}
-	journal := v.m.journalOf(v.m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.At(slot))
 	if failure := journal.failedChild(c); failure != nil {
 		return failure.child()
 	}
@@ -109,7 +109,7 @@ func (v View) RepeatedBy(c *Rewind) []JournalEntry {
 	if slot == 0 {
 		return nil
 	}
-	journal := v.m.journalOf(v.m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.At(slot))
 	removed, _ := journal.repeated(c)
 	return journal.views(removed)
 }
@@ -120,7 +120,7 @@ func (v View) LaterSignals(id ID, name string) []JournalEntry {
 	if slot == 0 {
 		return nil
 	}
-	journal := v.m.journalOf(v.m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.At(slot))
 	return journal.views(journal.laterSignals(name))
 }
 

@@ -133,11 +133,11 @@ func (m *Machine) isDormant(r *record) bool {
 // that the state file lacks.
 func (t *journalTable) evictDormant(m *Machine, id ID) {
 	s := m.index.get(id)
-	if s == 0 || m.tasks.at(s).gen == m.dirty.gen {
+	if s == 0 || m.tasks.At(s).gen == m.dirty.gen {
 		return
 	}
 	m.evictPayload(id)
-	for _, e := range m.journalOf(m.tasks.at(s)).all() {
+	for _, e := range m.journalOf(m.tasks.At(s)).all() {
 		if e.has(entryExternal) {
 			t.uncacheValue(m, valueKey{id, e.origin()})
 		}
@@ -229,7 +229,7 @@ func (m *Machine) stopForLostStep(lost lostStep) {
 	if s == 0 {
 		return
 	}
-	r := m.tasks.at(s)
+	r := m.tasks.At(s)
 	m.touch(s, r)
 	c := m.coldOf(r)
 	c.addError(AttemptError{

@@ -28,7 +28,7 @@ func (v View) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
 	if slot == 0 {
 		return JournalPage{}, false
 	}
-	return v.journalPage(v.m.tasks.at(slot), after, budget), true
+	return v.journalPage(v.m.tasks.At(slot), after, budget), true
 }
 
 // journalPage implements Journal.
@@ -47,7 +47,7 @@ func (v View) NamedEntry(id ID, kind EntryKind, name string) (out JournalEntry, 
 		return out, false
 	}
 
-	journal := v.m.journalOf(v.m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.At(slot))
 	if _, stored := journal.findByName(kind, name); stored != nil {
 		out = journal.view(stored)
 		v.m.journals.copyValue(v.m, &out, id, stored)
@@ -63,7 +63,7 @@ func (v View) Awaited(id ID, limit int) (entries []JournalEntry, total int, firs
 		return nil, 0, false
 	}
 
-	journal := v.m.journalOf(v.m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.At(slot))
 	for e := range journal.watched() {
 		if e.kind() == EntryRace {
 			continue // its candidates follow
@@ -83,7 +83,7 @@ func (v View) AwaitsSignal(c *Signal) bool {
 	if slot == 0 {
 		return false
 	}
-	journal := v.m.journalOf(v.m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.At(slot))
 	mailbox := journal.openMailbox(c.Name, 0 /* now */) // ignores the deadlines
 	return mailbox.receiver != 0
 }
@@ -96,7 +96,7 @@ func (v View) UnexpectedSignals(id ID, limit int) (names []string) {
 		return nil
 	}
 
-	rec := v.m.tasks.at(slot)
+	rec := v.m.tasks.At(slot)
 	lastStart := v.m.tasks.extra(rec).started
 	for _, e := range v.m.journalOf(rec).all() {
 		if len(names) >= limit {
@@ -151,14 +151,14 @@ func (v View) InterruptsWait(id ID, await []uint32) bool {
 		return false
 	}
 	sorted := slices.Sorted(slices.Values(await))
-	interrupted := v.m.toInterrupt(v.m.tasks.at(slot), sorted)
+	interrupted := v.m.toInterrupt(v.m.tasks.At(slot), sorted)
 	return len(interrupted) > 0
 }
 
 // LastPendingChild returns the newest child of a live task that is waiting for a worker, or 0.
 func (v View) LastPendingChild(id ID) (child ID) {
 	if slot := v.m.index.get(id); slot != 0 {
-		for _, entry := range v.m.journalOf(v.m.tasks.at(slot)).all() {
+		for _, entry := range v.m.journalOf(v.m.tasks.At(slot)).all() {
 			if v.m.liveState(entry.child()) == Pending {
 				child = entry.child()
 			}
@@ -176,7 +176,7 @@ func (v View) HasChild(parent, child ID) bool {
 	if slot == 0 || child == 0 {
 		return false
 	}
-	journal := v.m.journalOf(v.m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.At(slot))
 	return journal.ofChild(child) != 0
 }
 

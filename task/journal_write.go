@@ -59,7 +59,7 @@ func (c *WriteJournal) apply(m *Machine) Result {
 			item.Code = NotLive
 			continue
 		}
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		item.State = rec.state
 		if !m.heldUnder(rec, write.Token) {
 			item.Code = StaleToken

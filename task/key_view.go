@@ -40,7 +40,7 @@ func (v View) FairKey(queue, key string) FairKey {
 // keyView copies the counts and controls of a fair key, which need not have a record.
 func (v View) keyView(queue *queue, name string) FairKey {
 	number := v.m.fairKeys.byKey[queueKey{queue.number, name}]
-	key := v.m.fairKeys.get(number)
+	key := v.m.fairKeys.Get(number)
 	view := FairKey{Key: name, Limits: key.ownLimits()}
 	if key != nil {
 		view.Pending = uint64(key.pending)
@@ -50,7 +50,7 @@ func (v View) keyView(queue *queue, name string) FairKey {
 		view.Running = queue.runningWithoutKey()
 	}
 
-	if hold := queue.holds.get(HoldTarget{HoldKey, name}); hold != nil {
+	if hold := queue.holds.Get(HoldTarget{HoldKey, name}); hold != nil {
 		view.Hold = new(hold.ActiveHold)
 	}
 	if breaker := queue.openBreaker(BreakerKey, name); breaker != nil {
@@ -67,7 +67,7 @@ func (v View) HeldKeys(queue, from string, limit int) (list []FairKey) {
 	if q == nil {
 		return nil
 	}
-	for hold := range q.holds.from(HoldTarget{HoldKey, from}) {
+	for hold := range q.holds.From(HoldTarget{HoldKey, from}) {
 		if hold.Target.Scope != HoldKey || len(list) >= limit {
 			break
 		}
@@ -82,7 +82,7 @@ func (v View) LimitedKeys(queue, from string, limit int) (list []FairKey) {
 	if q == nil {
 		return nil
 	}
-	for key := range q.limitedKeys.from(from) {
+	for key := range q.limitedKeys.From(from) {
 		if len(list) >= limit {
 			break
 		}
@@ -118,7 +118,7 @@ func (v View) BusiestKeys(
 	for size := start.size(); size >= 0 && len(found) < limit; size-- {
 		next := q.keysBySize[size]
 		for seen := 0; next != 0 && seen < maxKeysSeen; seen++ {
-			key := v.m.fairKeys.get(next)
+			key := v.m.fairKeys.Get(next)
 			next = key.next
 			if key.isListed(q) && busierFirst(key, start) >= 0 {
 				found = append(found, key)

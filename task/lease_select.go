@@ -39,8 +39,8 @@ func (m *Machine) nextTask(session *session) (slot, bool) {
 		if !ok {
 			return 0, false
 		}
-		next := m.breakers.selectProbe(m, session, m.tree.at(lane).head)
-		rec := m.tasks.at(next)
+		next := m.breakers.selectProbe(m, session, m.tree.At(lane).head)
+		rec := m.tasks.At(next)
 		queue := m.queueOf(rec) // before sweep frees the record
 		removed := m.sweep(next, rec)
 		if !removed {
@@ -98,7 +98,7 @@ func (m *Machine) pick(session *session) (uint32, bool) {
 	best.currentWeight -= totalWeight
 	if best.pattern != nil {
 		// The pattern's next turn starts after this queue.
-		head := m.tasks.at(m.tree.at(bestLane).head)
+		head := m.tasks.At(m.tree.At(bestLane).head)
 		best.lastServed = m.tasks.shape(head).queue
 	}
 	return bestLane, true
@@ -171,8 +171,8 @@ func (m *Machine) ageOfFirst(queue *queue, node uint32) Duration {
 	if node == 0 {
 		return math.MinInt64
 	}
-	lane := m.tree.at(m.tree.first(node))
-	return m.age(queue, m.tasks.at(lane.head))
+	lane := m.tree.At(m.tree.first(node))
+	return m.age(queue, m.tasks.At(lane.head))
 }
 
 // eligiblePriorities returns a mask in which bit p is set if priority p may have tasks for the
@@ -197,7 +197,7 @@ func (m *Machine) bestClasses(
 	session *session, queue *queue, admitted risks, priority uint8,
 ) (begun, other uint32) {
 	consider := func(class uint32) {
-		if isBegun(m.tree.at(class).order) {
+		if isBegun(m.tree.At(class).order) {
 			begun = m.tree.better(begun, class)
 		} else {
 			other = m.tree.better(other, class)
@@ -221,7 +221,7 @@ func (m *Machine) bestClasses(
 
 			// The best class has a kind that the session does not take. Try each kind that it does.
 			for _, name := range session.kinds {
-				kind, ok := m.kinds.numbers[name]
+				kind, ok := m.kinds.Lookup(name)
 				if !ok {
 					continue
 				}
@@ -233,7 +233,7 @@ func (m *Machine) bestClasses(
 					priority: priority,
 				}
 				class := m.tree.classes[key]
-				isOpen := class != 0 && m.tree.at(class).place != 0 // it has a task that may run
+				isOpen := class != 0 && m.tree.At(class).place != 0 // it has a task that may run
 				if isOpen {
 					consider(class)
 				}
@@ -304,8 +304,8 @@ func (m *Machine) countReady(session *session, stage *stage, risk risk) (count u
 	for mask := stage.nonEmpty[risk]; mask != 0; mask &= mask - 1 {
 		priority := bits.TrailingZeros16(mask)
 		for _, number := range stage.heaps[risk][priority] {
-			class := m.tree.at(number)
-			if session.takes(*m.kinds.at(class.index)) {
+			class := m.tree.At(number)
+			if session.takes(*m.kinds.At(class.index)) {
 				count += uint64(class.count)
 			}
 		}

@@ -200,12 +200,12 @@ func (l *Loader) checkTask(loaded *LoadedTask) error {
 func (l *Loader) allocTask(loaded *LoadedTask) (slot, *record) {
 	m := l.m
 	stored := &loaded.stored
-	slot, rec := m.tasks.alloc()
+	slot, rec := m.tasks.Alloc()
 	*rec = stored.record
 	m.tasks.setExtra(rec, stored.extra)
 	rec.id = loaded.ID
 
-	stored.kind = m.kinds.acquire(stored.kindName)
+	stored.kind = m.kinds.Acquire(stored.kindName)
 	m.tasks.setShape(rec, stored.shape)
 
 	rec.flags |= flagOnDisk
@@ -326,7 +326,7 @@ func (l *Loader) indexByState(slot slot, rec *record, stored *storedTask) error 
 // Machine finishes loading and returns the machine. Nothing may be loaded afterwards.
 func (l *Loader) Machine() (*Machine, error) {
 	m := l.m
-	hasQueuesOrTasks := len(m.queues) > 1 || m.tasks.live > 0 // no queue has the number 0
+	hasQueuesOrTasks := len(m.queues) > 1 || m.tasks.Live() > 0 // no queue has the number 0
 	if !l.hasMeta && hasQueuesOrTasks {
 		return nil, fmt.Errorf("the counters record is missing: %w", errCorrupt)
 	}
@@ -380,10 +380,10 @@ func (l *Loader) linkInOrder() {
 	slices.SortFunc(l.running, byOrder)
 
 	for _, pending := range l.pending {
-		m.linkFor(pending.slot, m.tasks.at(pending.slot), pending.session)
+		m.linkFor(pending.slot, m.tasks.At(pending.slot), pending.session)
 	}
 	for _, running := range l.running {
-		rec := m.tasks.at(running.slot)
+		rec := m.tasks.At(running.slot)
 		m.sessions.link(&m.tasks, running.slot, rec)
 		m.queueOf(rec).running.add(&m.tasks, running.slot)
 		m.occupy(rec)

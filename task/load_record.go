@@ -79,7 +79,7 @@ func (l *Loader) producer(key, value []byte) error {
 	m.producers[id] = producer
 	m.producersByUse.put(&producer.eviction, id, producer.lastUsed, producer.size())
 	m.producerOwners.put(producer)
-	m.alarms.push(alarm{at: after(producer.lastUsed, ProducerTTL), kind: alarmProducer, id: id})
+	m.alarms.Push(alarm{at: after(producer.lastUsed, ProducerTTL), kind: alarmProducer, id: id})
 	return nil
 }
 
@@ -111,7 +111,7 @@ func (l *Loader) window(storedKey, value []byte) error {
 	if queue != "" {
 		m.meter.chargeWindow(m, key, queue)
 	}
-	m.alarms.push(alarm{at: entry.until, kind: alarmUnique, key: key})
+	m.alarms.Push(alarm{at: entry.until, kind: alarmUnique, key: key})
 	return nil
 }
 

@@ -46,8 +46,8 @@ func (m *Machine) withOneDeathStarts(session *session, tokens []uint64) []uint64
 		return tokens
 	}
 
-	for slot := session.head; slot != 0; slot = m.tasks.at(slot).next {
-		if rec := m.tasks.at(slot); m.mustNotRepeat(rec) {
+	for slot := session.head; slot != 0; slot = m.tasks.At(slot).next {
+		if rec := m.tasks.At(slot); m.mustNotRepeat(rec) {
 			tokens = append(tokens, m.tasks.extra(rec).token)
 		}
 	}

@@ -88,10 +88,10 @@ func (o *Operation) countCanaryResults(m *Machine) (known, failed int) {
 		before := o.CanarySetbacks[i]
 		switch {
 		case before == canaryStepFailed,
-			isLive && m.canaryFailedAgain(m.tasks.at(slot), before):
+			isLive && m.canaryFailedAgain(m.tasks.At(slot), before):
 			known++
 			failed++
-		case !isLive || m.sleepsBeyond(m.tasks.at(slot), o.NextAt):
+		case !isLive || m.sleepsBeyond(m.tasks.At(slot), o.NextAt):
 			known++
 		}
 	}

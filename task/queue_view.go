@@ -102,8 +102,8 @@ func (v View) queueView(queue *queue) Queue {
 		DeadLettered: queue.deadLettered,
 		Failures:     queue.failures,
 		Held:         queue.heldCount(),
-		Holds:        queue.holds.len(),
-		OpenBreakers: queue.breakers.open.len(),
+		Holds:        queue.holds.Len(),
+		OpenBreakers: queue.breakers.open.Len(),
 		History: HistoryRange{
 			First: queue.history.first,
 			Next:  queue.history.next,
@@ -181,7 +181,7 @@ func (v View) earliestPending(queue *queue, at func(*record) Time) (oldest *reco
 	}
 	everyNode := func(*node) bool { return true }
 	v.eachUnheldLane(queue, everyNode, func(lane *node) {
-		rec := v.m.tasks.at(lane.head)
+		rec := v.m.tasks.At(lane.head)
 		if oldest == nil || isEarlier(rec, oldest) {
 			oldest = rec
 		}
@@ -265,7 +265,7 @@ func (v View) QuietTasks(queue string, after Time) (found QuietTasks) {
 		return found
 	}
 	for _, s := range slices.Backward(q.running) { // recent leases tend to be at the end
-		r := v.m.tasks.at(s)
+		r := v.m.tasks.At(s)
 		at := v.m.lastProgress(r)
 		if at > after || v.m.tasks.shape(r).timeout != 0 {
 			return QuietTasks{}

@@ -212,7 +212,7 @@ func (t *meter) measureAll(m *Machine) {
 	forQuotas := t.mode == meterAll
 	m.index.after(0, func(slot slot) bool {
 		t.chargeTask(m, slot)
-		if rec := m.tasks.at(slot); forQuotas && rec.hasFlag(flagHoldsUnique) {
+		if rec := m.tasks.At(slot); forQuotas && rec.hasFlag(flagHoldsUnique) {
 			queue := m.queueOf(rec)
 			key := makeUniqueKey(queue.number, m.coldOf(rec).uniqueKey)
 			t.chargeWindow(m, key, queue.name)
@@ -370,7 +370,7 @@ func (t *meter) setCharge(slot slot, booked charge) {
 
 // chargeTask replaces the charge of a slot with that of the task that is in it now, if any.
 func (t *meter) chargeTask(m *Machine, slot slot) {
-	rec := m.tasks.at(slot)
+	rec := m.tasks.At(slot)
 	previous := t.chargeOf(slot)
 
 	var current charge

@@ -127,12 +127,12 @@ func (v View) KeyDecides(need *QuotaNeed, exceeded *QuotaError) bool {
 	}
 
 	slot := v.m.index.get(replaced)
-	if slot == 0 || v.m.yieldsKey(v.m.tasks.at(slot), task) {
+	if slot == 0 || v.m.yieldsKey(v.m.tasks.At(slot), task) {
 		return false
 	}
 
 	// The replaced task makes room only if it is charged to the quota that is exceeded.
-	chargedQueue, charge := v.m.measureTask(v.m.tasks.at(slot))
+	chargedQueue, charge := v.m.measureTask(v.m.tasks.At(slot))
 	freed := charge.use()
 	needed := task.estimateUse()
 	return MatchQueue(exceeded.Pattern, chargedQueue) &&
@@ -175,7 +175,7 @@ func (w *needWalk) markFollowUp(lease LeaseRef, need QuotaNeed) QuotaNeed {
 		return need
 	}
 	slot := w.m.index.get(lease.ID)
-	if slot != 0 && w.m.heldUnder(w.m.tasks.at(slot), lease.Token) {
+	if slot != 0 && w.m.heldUnder(w.m.tasks.At(slot), lease.Token) {
 		need.Kind = NeedFollowUp
 		need.Parent = lease.ID
 	}
@@ -330,7 +330,7 @@ func (w *needWalk) yieldJournalEntry(id ID, adds QuotaUse) {
 	if slot == 0 {
 		return
 	}
-	queue, _ := w.m.measureTask(w.m.tasks.at(slot))
+	queue, _ := w.m.measureTask(w.m.tasks.At(slot))
 	if quotas := w.m.quotas.ofQueue(w.m, queue); len(quotas) > 0 {
 		w.yield(QuotaNeed{Kind: NeedSignal, Quotas: quotas, Adds: adds})
 	}
@@ -352,7 +352,7 @@ func (w *needWalk) yieldChange(cmd *Correct) {
 	if slot == 0 {
 		return
 	}
-	rec := w.m.tasks.at(slot)
+	rec := w.m.tasks.At(slot)
 	queue, charge := w.m.measureTask(rec)
 	current := w.m.quotas.ofQueue(w.m, queue)
 

@@ -88,7 +88,7 @@ func (v View) FullestQuota(queue string) (fullest QuotaError, ok bool) {
 func (v View) QuotaCharge(id ID) (use QuotaUse, child bool) {
 	slot := v.m.index.get(id)
 	use = v.m.meter.chargeOf(slot).use()
-	child = slot != 0 && v.m.tasks.at(slot).hasFlag(flagChild)
+	child = slot != 0 && v.m.tasks.At(slot).hasFlag(flagChild)
 	return use, child
 }
 
@@ -98,7 +98,7 @@ func (v View) AwaitsChild(id ID) bool {
 	if slot == 0 {
 		return false
 	}
-	for _, entry := range v.m.journalOf(v.m.tasks.at(slot)).all() {
+	for _, entry := range v.m.journalOf(v.m.tasks.At(slot)).all() {
 		if entry.kind() == EntryChild && entry.state() == EntryPending {
 			return true
 		}

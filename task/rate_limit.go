@@ -72,7 +72,7 @@ type wake struct {
 	fairKey uint32 // its number, or 0 for the queue's own bucket
 }
 
-func (w *wake) before(o *wake) bool {
+func (w *wake) Before(o *wake) bool {
 	return cmp.Or(cmp.Compare(w.at, o.at), cmp.Compare(w.queue, o.queue), cmp.Compare(w.key, o.key)) < 0
 }
 
@@ -88,11 +88,11 @@ func nextWake(m *Machine) (Time, bool) {
 // depends only on the state and the time, and not on when a bucket was last checked.
 func (m *Machine) stepWakes() {
 	for len(m.wakes) > 0 && m.wakes[0].at <= m.now {
-		w := m.wakes.pop()
+		w := m.wakes.Pop()
 		q := m.queues[w.queue]
 		if w.fairKey == 0 {
 			m.wakeQueue(q, w)
-		} else if t := m.fairKeys.get(w.fairKey); t != nil && t.wakeAt == w.at && q != m.tombstone {
+		} else if t := m.fairKeys.Get(w.fairKey); t != nil && t.wakeAt == w.at && q != m.tombstone {
 			m.wakeFairKey(q, t, w)
 		}
 	}
@@ -127,7 +127,7 @@ func (l *limiter) postpone(m *Machine, w wake, r Rate, closed bool) bool {
 		return false
 	}
 	l.wakeAt = w.at
-	m.wakes.push(w)
+	m.wakes.Push(w)
 	return true
 }
 
@@ -144,7 +144,7 @@ func (l *limiter) arm(m *Machine, w wake, r Rate) (full bool) {
 	w.at = l.limit.due(r, !l.limit.allows(r, m.now))
 	if l.wakeAt == 0 || w.at < l.wakeAt {
 		l.wakeAt = w.at
-		m.wakes.push(w)
+		m.wakes.Push(w)
 	}
 	return false
 }

@@ -40,7 +40,7 @@ func (m *Machine) linkFor(slot slot, rec *record, session uint64) {
 
 	singleton := m.singletonFor(queue, keys.singleton)
 	lane := m.laneFor(queue, fairKey, singleton, session, rec)
-	share := m.tree.at(m.tree.at(lane).parent)
+	share := m.tree.At(m.tree.At(lane).parent)
 	m.tree.countInShare(queue, fairKey, share, +1)
 	m.enterLane(slot, rec, lane)
 	m.keepOrder(singleton, rec, +1)
@@ -48,7 +48,7 @@ func (m *Machine) linkFor(slot slot, rec *record, session uint64) {
 
 // enterLane inserts a task into the list of a lane, at the position that its order requires.
 func (m *Machine) enterLane(slot slot, rec *record, number uint32) {
-	lane := m.tree.at(number)
+	lane := m.tree.At(number)
 	counted := m.tree.contribution(number)
 	lane.count++
 	rec.owner = number
@@ -59,19 +59,19 @@ func (m *Machine) enterLane(slot slot, rec *record, number uint32) {
 	case lane.head == 0: // as the only task
 		lane.head = slot
 		lane.tail = slot
-	case rec.order < m.tasks.at(lane.head).order: // at the front
+	case rec.order < m.tasks.At(lane.head).order: // at the front
 		rec.next = lane.head
-		m.tasks.at(lane.head).prev = slot
+		m.tasks.At(lane.head).prev = slot
 		lane.head = slot
-	case rec.order < m.tasks.at(lane.tail).order: // between two tasks
+	case rec.order < m.tasks.At(lane.tail).order: // between two tasks
 		rec.next = m.successor(number, rec.order)
 		m.lastInserted = slot
-		rec.prev = m.tasks.at(rec.next).prev
-		m.tasks.at(rec.prev).next = slot
-		m.tasks.at(rec.next).prev = slot
+		rec.prev = m.tasks.At(rec.next).prev
+		m.tasks.At(rec.prev).next = slot
+		m.tasks.At(rec.next).prev = slot
 	default: // at the back, which changes no heap position
 		rec.prev = lane.tail
-		m.tasks.at(lane.tail).next = slot
+		m.tasks.At(lane.tail).next = slot
 		lane.tail = slot
 		m.tree.countAppended(number, m.stages.all)
 		return
@@ -82,42 +82,42 @@ func (m *Machine) enterLane(slot slot, rec *record, number uint32) {
 // successor returns the lane's first task with a higher order than the given one, which must lie
 // between the orders of the lane's head and tail. It searches from both ends.
 func (m *Machine) successor(lane uint32, order int64) slot {
-	node := m.tree.at(lane)
+	node := m.tree.At(lane)
 	front := node.head
 	back := node.tail
 
 	// A worker returns its tasks in order, so the search skips to the last insertion if it can.
-	hint := m.tasks.at(m.lastInserted)
+	hint := m.tasks.At(m.lastInserted)
 	if hint.state == Pending && hint.owner == lane && hint.order < order {
 		front = m.lastInserted
 	}
 
 	for {
-		if m.tasks.at(front).order > order {
+		if m.tasks.At(front).order > order {
 			return front
 		}
-		if rec := m.tasks.at(back); rec.order < order {
+		if rec := m.tasks.At(back); rec.order < order {
 			return rec.next
 		}
-		front = m.tasks.at(front).next
-		back = m.tasks.at(back).prev
+		front = m.tasks.At(front).next
+		back = m.tasks.At(back).prev
 	}
 }
 
 // unlink removes a task from its lane, and drops the nodes that become empty.
 func (m *Machine) unlink(rec *record) {
 	number := rec.owner
-	lane := m.tree.at(number)
+	lane := m.tree.At(number)
 	counted := m.tree.contribution(number)
 	lane.count--
 
 	if rec.next != 0 {
-		m.tasks.at(rec.next).prev = rec.prev
+		m.tasks.At(rec.next).prev = rec.prev
 	} else {
 		lane.tail = rec.prev
 	}
 	if rec.prev != 0 {
-		m.tasks.at(rec.prev).next = rec.next
+		m.tasks.At(rec.prev).next = rec.next
 	} else {
 		lane.head = rec.next
 	}
@@ -127,8 +127,8 @@ func (m *Machine) unlink(rec *record) {
 
 	// The nodes lead to the keys, so the keys are looked up before dropLane releases the nodes.
 	queue := m.queueOf(rec)
-	share := m.tree.at(lane.parent)
-	fairKey := m.fairKeys.get(share.key)
+	share := m.tree.At(lane.parent)
+	fairKey := m.fairKeys.Get(share.key)
 	singleton := m.singletons.of(lane)
 
 	m.tree.countInShare(queue, fairKey, share, -1)
@@ -165,9 +165,9 @@ func (m *Machine) laneFor(
 	laneKey := singleton.laneKey(rec)
 	lane := m.tree.child(share, laneKey)
 	if lane == 0 {
-		lane = m.tree.add(node{parent: share, key: laneKey})
+		lane = m.tree.Add(node{parent: share, key: laneKey})
 		if singleton != nil {
-			m.tree.at(lane).index = uint32(len(singleton.lanes))
+			m.tree.At(lane).index = uint32(len(singleton.lanes))
 			singleton.lanes = append(singleton.lanes, lane)
 		}
 		m.tree.addChild(share, lane)
@@ -204,8 +204,8 @@ func (m *Machine) readyClassFor(queue *queue, session uint64, rec *record) uint3
 		risk:     key.risk,
 		priority: key.priority,
 	})
-	m.tree.at(class).held = queue.isKindHeld(m, key.kind)
-	m.tree.at(class).paused = queue.isKindPaused(m, key.kind)
+	m.tree.At(class).held = queue.isKindHeld(m, key.kind)
+	m.tree.At(class).paused = queue.isKindPaused(m, key.kind)
 
 	m.tree.classes[key] = class
 	stage.classes++
@@ -230,15 +230,15 @@ func (n *node) classKeyIn(queue *queue) classKey {
 func (m *Machine) isLaneFor(
 	lane uint32, queue *queue, fairKey *fairKey, session uint64, rec *record,
 ) bool {
-	node := m.tree.at(lane)
-	share := m.tree.at(node.parent)
+	node := m.tree.At(lane)
+	share := m.tree.At(node.parent)
 	isLane := share.parent != 0 && node.children == nil
 	hasSingletonKey := node.key != 0
 	if !isLane || hasSingletonKey {
 		return false
 	}
 
-	class := m.tree.at(share.parent)
+	class := m.tree.At(share.parent)
 	shape := m.tasks.shape(rec)
 	inClass := class.head == queue.number &&
 		class.index == shape.kind &&
@@ -248,17 +248,17 @@ func (m *Machine) isLaneFor(
 		return false
 	}
 
-	requirement := m.dispatchKeys.at(shape.keys).requirement
+	requirement := m.dispatchKeys.At(shape.keys).requirement
 	return m.stages.all[class.key].key == stageKey{requirement, isBegun(rec.order), session}
 }
 
 // dropLane removes an empty lane, and also its share and class if they become empty.
 func (m *Machine) dropLane(queue *queue, lane uint32) {
 	tree := &m.tree
-	share := tree.at(lane).parent
-	class := tree.at(share).parent
+	share := tree.At(lane).parent
+	class := tree.At(share).parent
 
-	if singleton := m.singletons.of(tree.at(lane)); singleton != nil {
+	if singleton := m.singletons.of(tree.At(lane)); singleton != nil {
 		tree.removeFromList(&singleton.lanes, lane)
 		m.dropSingleton(singleton)
 	}
@@ -268,7 +268,7 @@ func (m *Machine) dropLane(queue *queue, lane uint32) {
 		return
 	}
 
-	fairKey := m.fairKeys.get(tree.at(share).key)
+	fairKey := m.fairKeys.Get(tree.At(share).key)
 	tree.removeFromList(&fairKey.shares, share)
 	sharesLeft := tree.removeChild(class, share)
 	tree.release(share)
@@ -280,14 +280,14 @@ func (m *Machine) dropLane(queue *queue, lane uint32) {
 // dropReadyClass removes an empty class, and also its stage if that becomes empty.
 func (m *Machine) dropReadyClass(queue *queue, number uint32) {
 	tree := &m.tree
-	class := *tree.at(number)
+	class := *tree.At(number)
 	delete(tree.classes, class.classKeyIn(queue))
 
 	// The queue's last class fills the gap. The tail of a class is its index in queue.classes.
 	last := len(queue.classes) - 1
 	moved := queue.classes[last]
 	queue.classes[class.tail] = moved
-	tree.at(moved).tail = class.tail
+	tree.At(moved).tail = class.tail
 	queue.classes = queue.classes[:last]
 	if len(queue.classes) == 0 {
 		m.patterns.pending.remove(queue.number)
@@ -303,7 +303,7 @@ func (m *Machine) dropReadyClass(queue *queue, number uint32) {
 func (m *Machine) updateNode(number uint32, counted uint32) {
 	tree := &m.tree
 	for {
-		node := tree.at(number)
+		node := tree.At(number)
 		open := m.refresh(node)
 		if node.parent == 0 { // a class, whose heap is in its stage
 			stage := m.stages.all[node.key]
@@ -313,9 +313,9 @@ func (m *Machine) updateNode(number uint32, counted uint32) {
 		}
 
 		parent := node.parent
-		tree.arrange(&tree.at(parent).children.heap, number, open)
+		tree.arrange(&tree.At(parent).children.heap, number, open)
 		parentCounted := tree.contribution(parent)
-		tree.at(parent).count += tree.contribution(number) - counted
+		tree.At(parent).count += tree.contribution(number) - counted
 
 		number = parent
 		counted = parentCounted
@@ -329,7 +329,7 @@ func (m *Machine) refresh(node *node) bool {
 		if node.head == 0 {
 			return false
 		}
-		node.order = m.tasks.at(node.head).order
+		node.order = m.tasks.At(node.head).order
 		singleton := m.singletons.of(node)
 		return singleton == nil || singleton.admits(node)
 	}
@@ -337,7 +337,7 @@ func (m *Machine) refresh(node *node) bool {
 		return false
 	}
 
-	first := m.tree.at(node.children.heap[0])
+	first := m.tree.At(node.children.heap[0])
 	node.order = first.order
 	if node.parent == 0 { // a class
 		node.load = first.load
@@ -347,7 +347,7 @@ func (m *Machine) refresh(node *node) bool {
 	}
 
 	// A share is ordered by its fair key.
-	fairKey := m.fairKeys.get(node.key)
+	fairKey := m.fairKeys.Get(node.key)
 	node.load = fairKey.load
 	node.reading = fairKey.reading
 	node.turn = fairKey.turn

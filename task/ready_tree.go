@@ -1,6 +1,10 @@
 package task
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/container"
+)
 
 // node is a node in the tree of a queue's pending tasks. The tree has three levels below the
 // queue's stages:
@@ -47,7 +51,7 @@ type nodeChildren struct {
 
 // tree holds the nodes of all queues.
 type tree struct {
-	numbered[node]
+	container.Numbered[node]
 	spare   []*nodeChildren
 	classes map[classKey]uint32
 }
@@ -61,7 +65,9 @@ type classKey struct {
 	priority uint8
 }
 
-func newTree() tree { return tree{numbered: newNumbered[node](), classes: map[classKey]uint32{}} }
+func newTree() tree {
+	return tree{Numbered: container.NewNumbered[node](), classes: map[classKey]uint32{}}
+}
 
 // addParent adds a share or class.
 func (t *tree) addParent(n node) uint32 {
@@ -71,23 +77,23 @@ func (t *tree) addParent(n node) uint32 {
 	} else {
 		n.children = &nodeChildren{}
 	}
-	return t.add(n)
+	return t.Add(n)
 }
 
 func (t *tree) release(i uint32) {
-	if k := t.at(i).children; k != nil {
+	if k := t.At(i).children; k != nil {
 		k.only = 0
 		clear(k.byKey)
 		t.spare = append(t.spare, k)
 	}
-	t.drop(i)
+	t.Drop(i)
 }
 
 // child returns the child of parent with the given key, or 0.
 func (t *tree) child(parent, key uint32) uint32 {
-	k := t.at(parent).children
+	k := t.At(parent).children
 	if k.only != 0 {
-		if t.at(k.only).key == key {
+		if t.At(k.only).key == key {
 			return k.only
 		}
 		return 0
@@ -97,7 +103,7 @@ func (t *tree) child(parent, key uint32) uint32 {
 
 // addChild registers a child with its parent.
 func (t *tree) addChild(parent, child uint32) {
-	k := t.at(parent).children
+	k := t.At(parent).children
 	k.n++
 	switch {
 	case k.n == 1 && k.byKey == nil:
@@ -107,38 +113,38 @@ func (t *tree) addChild(parent, child uint32) {
 		k.byKey = map[uint32]uint32{}
 	}
 	if k.only != 0 {
-		k.byKey[t.at(k.only).key] = k.only
+		k.byKey[t.At(k.only).key] = k.only
 		k.only = 0
 	}
-	k.byKey[t.at(child).key] = child
+	k.byKey[t.At(child).key] = child
 }
 
 // removeChild unregisters a child, which must not be open, and returns the number of remaining
 // children.
 func (t *tree) removeChild(parent, child uint32) int {
-	k := t.at(parent).children
+	k := t.At(parent).children
 	k.n--
 	if k.only == child {
 		k.only = 0
 	} else {
-		delete(k.byKey, t.at(child).key)
+		delete(k.byKey, t.At(child).key)
 	}
 	return k.n
 }
 
 // first returns the lane that is served next below an open node.
 func (t *tree) first(i uint32) uint32 {
-	for t.at(i).children != nil {
-		i = t.at(i).children.heap[0]
+	for t.At(i).children != nil {
+		i = t.At(i).children.heap[0]
 	}
 	return i
 }
 
-// less reports whether node a is served before node b. Loads and readings are 0 unless the queue
+// Less reports whether node a is served before node b. Loads and readings are 0 unless the queue
 // shares time.
-func (t *tree) less(a, b uint32) bool {
-	x := t.at(a)
-	y := t.at(b)
+func (t *tree) Less(a, b uint32) bool {
+	x := t.At(a)
+	y := t.At(b)
 	if x.load != y.load {
 		return x.load < y.load
 	}
@@ -153,43 +159,43 @@ func (t *tree) less(a, b uint32) bool {
 
 // better returns the node that is served first. Either node may be 0, for none.
 func (t *tree) better(a, b uint32) uint32 {
-	if a == 0 || (b != 0 && t.less(b, a)) {
+	if a == 0 || (b != 0 && t.Less(b, a)) {
 		return b
 	}
 	return a
 }
 
-func (t *tree) setPosition(i uint32, place int) { t.at(i).place = uint32(place) }
+func (t *tree) SetPosition(i uint32, place int) { t.At(i).place = uint32(place) }
 
 // nodes is a heap of open nodes.
-type nodes = indexed[uint32, *tree]
+type nodes = container.IndexedHeap[uint32, *tree]
 
 // arrange inserts or repositions an open node in a heap, or removes a closed one.
 func (t *tree) arrange(h *nodes, i uint32, open bool) {
-	switch at := int(t.at(i).place) - 1; {
+	switch at := int(t.At(i).place) - 1; {
 	case open && at < 0:
-		h.add(t, i)
+		h.Add(t, i)
 	case open:
-		h.fix(t, at)
+		h.Fix(t, at)
 	case at >= 0:
-		h.remove(t, at)
+		h.Remove(t, at)
 	}
 }
 
 // removeFromList removes node i from a list in which each node's index field is its position.
 func (t *tree) removeFromList(list *[]uint32, i uint32) {
-	at := t.at(i).index
+	at := t.At(i).index
 	last := len(*list) - 1
 	moved := (*list)[last]
 	(*list)[at] = moved
-	t.at(moved).index = at
+	t.At(moved).index = at
 	*list = (*list)[:last]
 }
 
 // contribution returns how many of a node's tasks its parent counts: all if the node is open, and
 // otherwise none.
 func (t *tree) contribution(i uint32) uint32 {
-	if n := t.at(i); n.place != 0 {
+	if n := t.At(i); n.place != 0 {
 		return n.count
 	}
 	return 0
@@ -199,7 +205,7 @@ func (t *tree) contribution(i uint32) uint32 {
 // ancestors. No heap position changes.
 func (t *tree) countAppended(i uint32, stages []*stage) {
 	for {
-		n := t.at(i)
+		n := t.At(i)
 		switch {
 		case n.place == 0:
 			return
@@ -208,13 +214,13 @@ func (t *tree) countAppended(i uint32, stages []*stage) {
 			return
 		}
 		i = n.parent
-		t.at(i).count++
+		t.At(i).count++
 	}
 }
 
 // each calls fn for every child of a node, open or not, until it returns false.
 func (t *tree) each(parent uint32, fn func(child uint32) bool) {
-	k := t.at(parent).children
+	k := t.At(parent).children
 	if k.only != 0 {
 		fn(k.only)
 		return
@@ -302,7 +308,7 @@ func (m *Machine) leaveStage(q *queue, s *stage) {
 
 // arrange inserts, moves or removes a class in the stage's heaps.
 func (s *stage) arrange(t *tree, class uint32, open bool) {
-	n := t.at(class)
+	n := t.At(class)
 	if s.heaps[n.risk] == nil {
 		s.heaps[n.risk] = new([priorities]nodes)
 	}

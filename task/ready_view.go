@@ -26,10 +26,10 @@ type Place struct {
 // Position returns the place of a pending task, or false if the task is not pending.
 func (v View) Position(id ID, bound int) (Place, bool) {
 	slot := v.m.index.get(id)
-	if slot == 0 || v.m.tasks.at(slot).state != Pending {
+	if slot == 0 || v.m.tasks.At(slot).state != Pending {
 		return Place{}, false
 	}
-	rec := v.m.tasks.at(slot)
+	rec := v.m.tasks.At(slot)
 	queue := v.m.queueOf(rec)
 	key := v.fairKeyOfPending(rec)
 	ageOf := v.agesInKey(queue, key)
@@ -46,9 +46,9 @@ func (v View) Position(id ID, bound int) (Place, bool) {
 
 // fairKeyOfPending returns the fair key of a pending task.
 func (v View) fairKeyOfPending(rec *record) *fairKey {
-	lane := v.m.tree.at(rec.owner)
-	share := v.m.tree.at(lane.parent)
-	return v.m.fairKeys.get(share.key)
+	lane := v.m.tree.At(rec.owner)
+	share := v.m.tree.At(lane.parent)
+	return v.m.fairKeys.Get(share.key)
 }
 
 // agesInKey returns a function that gives the age with which a task of a fair key competes with
@@ -59,11 +59,11 @@ func (v View) agesInKey(queue *queue, key *fairKey) func(*record) Duration {
 	// overtaken has, by priority, the age of the oldest task that leads a share and has not begun.
 	var overtaken [priorities]Duration
 	for _, share := range key.shares {
-		node := v.m.tree.at(share)
+		node := v.m.tree.At(share)
 		if len(node.children.heap) == 0 || isBegun(node.order) {
 			continue
 		}
-		priority := v.m.tree.at(node.parent).priority
+		priority := v.m.tree.At(node.parent).priority
 		overtaken[priority] = max(overtaken[priority], v.m.ageOfFirst(queue, share))
 	}
 
@@ -80,9 +80,9 @@ func (v View) agesInKey(queue *queue, key *fairKey) func(*record) Duration {
 func (v View) aheadInLane(
 	queue *queue, lane uint32, rec *record, ageOf func(*record) Duration, bound int,
 ) (ahead int) {
-	node := v.m.tree.at(lane)
+	node := v.m.tree.At(lane)
 	priority := v.m.tasks.shape(rec).priority
-	lanePriority := v.m.tasks.shape(v.m.tasks.at(node.head)).priority
+	lanePriority := v.m.tasks.shape(v.m.tasks.At(node.head)).priority
 
 	// Without aging, the tasks of another priority are either all ahead or all behind.
 	if queue.settings.PriorityAging == 0 && lanePriority != priority {
@@ -93,7 +93,7 @@ func (v View) aheadInLane(
 	}
 
 	for slot := node.head; slot != 0 && ahead < bound; ahead++ {
-		other := v.m.tasks.at(slot)
+		other := v.m.tasks.At(slot)
 		if !v.isLeasedBefore(other, rec, ageOf) {
 			break
 		}
@@ -152,10 +152,10 @@ type Hold struct {
 // other task.
 func (v View) Hold(id ID) (h Hold) {
 	slot := v.m.index.get(id)
-	if slot == 0 || v.m.tasks.at(slot).state != Pending {
+	if slot == 0 || v.m.tasks.At(slot).state != Pending {
 		return Hold{}
 	}
-	rec := v.m.tasks.at(slot)
+	rec := v.m.tasks.At(slot)
 	queue := v.m.queueOf(rec)
 	h.Paused = queue.mode == QueuePaused
 
@@ -188,7 +188,7 @@ func (v View) Hold(id ID) (h Hold) {
 // singletonObstacle returns the task that a pending task waits for because of its singleton key:
 // the holder of the key, or else an earlier task that must run first. Both are 0 if there is none.
 func (v View) singletonObstacle(rec *record) (holder, earlier ID) {
-	key := v.m.singletons.of(v.m.tree.at(rec.owner))
+	key := v.m.singletons.of(v.m.tree.At(rec.owner))
 	switch {
 	case key == nil || key.holder == rec.id:
 		return 0, 0
@@ -205,7 +205,7 @@ func (v View) singletonObstacle(rec *record) (holder, earlier ID) {
 // firstOf returns the pending task of an ordered singleton key that runs next.
 func (v View) firstOf(key *singleton) ID {
 	for _, lane := range key.lanes {
-		head := v.m.tasks.at(v.m.tree.at(lane).head)
+		head := v.m.tasks.At(v.m.tree.At(lane).head)
 		if readyOrder(head.order) == key.next {
 			return head.id
 		}
@@ -216,7 +216,7 @@ func (v View) firstOf(key *singleton) ID {
 // singletonHolder searches the running tasks of a singleton key's queue for the one with that key.
 func (v View) singletonHolder(key *singleton) ID {
 	for _, slot := range v.m.queues[key.at.queue].running {
-		if rec := v.m.tasks.at(slot); v.m.keysOf(rec).singleton == key.at.key {
+		if rec := v.m.tasks.At(slot); v.m.keysOf(rec).singleton == key.at.key {
 			return rec.id
 		}
 	}
@@ -278,7 +278,7 @@ func (v View) runnable(queue *queue, labels []Label, pool string) (total uint64)
 		if lane.place == 0 { // not open
 			return
 		}
-		number := v.m.tree.at(lane.parent).key
+		number := v.m.tree.At(lane.parent).key
 		switch singleton := v.m.singletons.of(lane); {
 		case singleton == nil:
 			byFairKey[number] += uint64(lane.count)
@@ -290,7 +290,7 @@ func (v View) runnable(queue *queue, labels []Label, pool string) (total uint64)
 
 	for number, tasks := range byFairKey {
 		if number != queue.emptyKey { // limits by key do not apply to tasks without one
-			tasks = v.m.fairKeys.get(number).capRunnable(queue, tasks)
+			tasks = v.m.fairKeys.Get(number).capRunnable(queue, tasks)
 		}
 		total += tasks
 	}
@@ -319,14 +319,14 @@ func (v View) eachUnheldLane(queue *queue, suits func(class *node) bool, fn func
 	}
 	budget := maxLanesSeen
 	visitLane := func(lane uint32) bool {
-		fn(v.m.tree.at(lane))
+		fn(v.m.tree.At(lane))
 		budget--
 		return budget > 0
 	}
 
 	var withClosed []uint32 // classes with tasks that are neither eligible nor held
 	for _, number := range queue.classes {
-		class := v.m.tree.at(number)
+		class := v.m.tree.At(number)
 		if budget == 0 || class.held || !suits(class) {
 			continue
 		}
@@ -340,9 +340,9 @@ func (v View) eachUnheldLane(queue *queue, suits func(class *node) bool, fn func
 	}
 
 	visitClosedShare := func(number uint32) bool {
-		switch share := v.m.tree.at(number); {
+		switch share := v.m.tree.At(number); {
 		case share.place != 0: // open, and therefore visited above
-		case v.m.fairKeys.get(share.key).held:
+		case v.m.fairKeys.Get(share.key).held:
 			budget--
 		default:
 			v.m.tree.each(number, visitLane)

@@ -169,7 +169,7 @@ func (l *Loader) repairParents() {
 func (l *Loader) repairBlockedTasks() {
 	m := l.m
 	m.index.after(0, func(slot slot) bool {
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		if rec.state != Blocked {
 			return true
 		}
@@ -222,7 +222,7 @@ func (r *repair) finish(m *Machine) {
 		m.dirty.markID(record.Kind, binary.BigEndian.Uint64(record.Key))
 	}
 	for _, slot := range r.tasks {
-		m.touch(slot, m.tasks.at(slot))
+		m.touch(slot, m.tasks.At(slot))
 	}
 	for key := range m.fairKeys.each { // a key's record or its tasks may be lost
 		m.updateStanding(m.queues[key.at.queue], key)
@@ -254,7 +254,7 @@ func (r *repair) finish(m *Machine) {
 // repairSuspension fails the lost children of a suspended task, and resumes the task if it waits for
 // nothing else.
 func (r *repair) repairSuspension(m *Machine, slot slot) {
-	rec := m.tasks.at(slot)
+	rec := m.tasks.At(slot)
 	if !m.isSuspended(rec) {
 		return
 	}

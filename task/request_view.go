@@ -33,8 +33,8 @@ func (v View) MayHaveForgotten(id string, since Time) bool {
 	if since < v.m.now-requestTTL {
 		return true
 	}
-	isFull := log.entries.len() == log.limit
-	return isFull && since <= log.entries.at(0).at
+	isFull := log.entries.Len() == log.limit
+	return isFull && since <= log.entries.At(0).at
 }
 
 // RequestBegun reports whether a command is a retry: the machine remembers having applied the

@@ -10,7 +10,7 @@ type runningIndex []slot
 const maxIdleRunningIndex = 64
 
 func (x *runningIndex) add(tasks *slab, s slot) {
-	tasks.extend(tasks.at(s)).running = uint32(len(*x))
+	tasks.extend(tasks.At(s)).running = uint32(len(*x))
 	*x = append(*x, s)
 }
 
@@ -19,7 +19,7 @@ func (x *runningIndex) remove(tasks *slab, r *record) {
 	last := len(*x) - 1
 	moved := (*x)[last]
 	(*x)[at] = moved
-	tasks.extend(tasks.at(moved)).running = at
+	tasks.extend(tasks.At(moved)).running = at
 	*x = (*x)[:last]
 	if last == 0 && cap(*x) > maxIdleRunningIndex {
 		*x = nil
@@ -31,7 +31,7 @@ func (c *checker) runningIndexes() {
 	for q := range c.m.allQueues() {
 		c.expect("running tasks", 0, "their number in queue "+q.name, int64(len(q.running)), int64(q.live[Running]))
 		for i, s := range q.running {
-			r := c.m.tasks.at(s)
+			r := c.m.tasks.At(s)
 			c.expect("running tasks", r.id, "the state", int64(r.state), int64(Running))
 			c.expect("running tasks", r.id, "the position", int64(c.m.tasks.extra(r).running), int64(i))
 		}

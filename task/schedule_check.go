@@ -1,6 +1,10 @@
 package task
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/container"
+)
 
 // schedules checks the schedules' indexes, their live tasks and the heap that orders the schedules
 // by their next tick. A tick is one scheduled time of a schedule.
@@ -15,7 +19,7 @@ func (c *checker) schedules() {
 	}
 
 	for i, schedule := range table.due {
-		if i > 0 && (byDue{}).less(schedule, table.due[(i-1)/indexedArity]) {
+		if i > 0 && (byDue{}).Less(schedule, table.due[(i-1)/container.Arity]) {
 			c.report("schedule "+schedule.name, 0, "it is out of order in the heap of due schedules")
 		}
 	}

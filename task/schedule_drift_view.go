@@ -43,7 +43,7 @@ func (v View) FirstDrift(schedule *Schedule, run *Run, ids []ID) (Drift, bool) {
 		if slot == 0 {
 			continue
 		}
-		rec := v.m.tasks.at(slot)
+		rec := v.m.tasks.At(slot)
 		if v.wasAddedToBatch(rec, run) {
 			continue
 		}

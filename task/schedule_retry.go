@@ -34,7 +34,7 @@ func (s *schedule) endBackoffs(m *Machine) {
 			continue
 		}
 		i := m.index.get(id)
-		r := m.tasks.at(i)
+		r := m.tasks.At(i)
 		x := m.tasks.extra(r)
 		if r.state != Scheduled || x.basis != basisBackoff || x.at <= m.now {
 			continue

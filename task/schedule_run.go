@@ -141,7 +141,7 @@ func (m *Machine) continuesOutage(rec *record) bool {
 	if recovery != 0 || m.liveState(failure) != DeadLetter {
 		return false
 	}
-	deadLetter := m.tasks.at(m.index.get(failure))
+	deadLetter := m.tasks.At(m.index.get(failure))
 	return m.tasks.extra(deadLetter).reason == ReasonExpired
 }
 
@@ -190,7 +190,7 @@ func (m *Machine) inheritedTick(added *NewTask) tickRef {
 		return tickRef{}
 	}
 
-	adder := m.tasks.at(slot)
+	adder := m.tasks.At(slot)
 	if m.batchOf(adder) != added.Batch {
 		return tickRef{}
 	}
@@ -364,7 +364,7 @@ func (m *Machine) liveRunTask(member, run ID, group GroupKind) *record {
 		return nil
 	}
 
-	rec := m.tasks.at(slot)
+	rec := m.tasks.At(slot)
 	createdBySchedule := rec.flags&flagFromSchedule != 0
 	if !createdBySchedule || (group == BatchGroup && m.batchOf(rec) != run) {
 		return nil

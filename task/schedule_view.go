@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // This file is the read API of schedules (schedule.go). The API server lists schedules and their
@@ -187,7 +189,7 @@ func (s *schedule) dueView() DueSchedule {
 // dueScheduleWalk visits the due schedules in order, without modifying their heap. No schedule is
 // due before its parent in the heap, so it becomes a candidate only when its parent is taken.
 type dueScheduleWalk struct {
-	heap       indexed[*schedule, byDue]
+	heap       container.IndexedHeap[*schedule, byDue]
 	now        Time
 	candidates []int // indexes in heap, in descending order of due time, so the earliest is last
 }
@@ -199,7 +201,7 @@ func (w *dueScheduleWalk) offer(index int) {
 	}
 
 	latestFirst := func(candidate int, offered *schedule) int {
-		if (byDue{}).less(offered, w.heap[candidate]) {
+		if (byDue{}).Less(offered, w.heap[candidate]) {
 			return -1
 		}
 		return 1
@@ -214,8 +216,8 @@ func (w *dueScheduleWalk) take() *schedule {
 	index := w.candidates[last]
 	w.candidates = w.candidates[:last]
 
-	firstChild := index*indexedArity + 1
-	for child := range indexedArity {
+	firstChild := index*container.Arity + 1
+	for child := range container.Arity {
 		w.offer(firstChild + child)
 	}
 	return w.heap[index]

@@ -3,6 +3,8 @@ package task
 import (
 	"math"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // A search walks the live tasks in the order of their IDs, and shows its caller those that may
@@ -47,15 +49,15 @@ type Poll struct {
 
 	// The numbers of cohorts and kinds can be reused while the poll is evaluated. These fields
 	// detect that.
-	keys   []cohortKey       // by cohort number
-	kinds  *interner[string] // the kinds of the machine that was polled
-	reused uint64            // the kinds' reuse counter when the poll was created
+	keys   []cohortKey                 // by cohort number
+	kinds  *container.Interner[string] // the kinds of the machine that was polled
+	reused uint64                      // the kinds' reuse counter when the poll was created
 }
 
 // isValid reports whether the poll still applies to m. It becomes invalid when a kind's number is
 // reused or a restore replaces the machine.
 func (p *Poll) isValid(m *Machine) bool {
-	return p.kinds == &m.kinds && p.reused == m.kinds.held.reused
+	return p.kinds == &m.kinds && p.reused == m.kinds.Reuses()
 }
 
 // pollEntry is a Sort, with its mark and the number of its tasks.
@@ -76,14 +78,14 @@ const maxSorts = 10_000
 // cohorts.
 func (v View) Poll(filter *ListFilter) *Poll {
 	cohorts := &v.m.summaryIndex.cohorts
-	if cohorts.top() > maxSorts {
+	if cohorts.Top() > maxSorts {
 		return nil
 	}
 	poll := &Poll{
-		chances: make([]Chance, cohorts.top()<<markStates),
-		keys:    make([]cohortKey, cohorts.top()),
+		chances: make([]Chance, cohorts.Top()<<markStates),
+		keys:    make([]cohortKey, cohorts.Top()),
 		kinds:   &v.m.kinds,
-		reused:  v.m.kinds.held.reused,
+		reused:  v.m.kinds.Reuses(),
 	}
 
 	selected := v.selectCohorts(&Search{ListFilter: *filter})
@@ -93,13 +95,13 @@ func (v View) Poll(filter *ListFilter) *Poll {
 		}
 		number := mark(i).cohortNumber()
 		state := mark(i).state()
-		cohort := cohorts.at(number)
+		cohort := cohorts.At(number)
 
 		poll.keys[number] = cohort.cohortKey
 		poll.sorts = append(poll.sorts, pollEntry{
 			Sort: Sort{
 				Queue:    v.m.queues[cohort.queue].name,
-				Kind:     *v.m.kinds.at(cohort.kind),
+				Kind:     *v.m.kinds.At(cohort.kind),
 				State:    state,
 				Priority: cohort.priority,
 				Failed:   cohort.failed,
@@ -194,9 +196,9 @@ func (v View) selectCohorts(search *Search) selection {
 	within := v.queuesWithin(search.Within)
 
 	cohorts := &v.m.summaryIndex.cohorts
-	selected := selection{chances: make([]Chance, cohorts.top()<<markStates)}
-	for number := range cohorts.top() {
-		cohort := cohorts.at(uint32(number))
+	selected := selection{chances: make([]Chance, cohorts.Top()<<markStates)}
+	for number := range cohorts.Top() {
+		cohort := cohorts.At(uint32(number))
 		otherQueue := onlyQueue != 0 && cohort.queue != onlyQueue
 		otherKind := onlyKind != 0 && cohort.kind != onlyKind
 		if otherQueue || otherKind || !within.has(cohort.queue) {
@@ -229,7 +231,7 @@ func (v View) queueAndKindNumbers(filter *ListFilter) (queue, kind uint32, exist
 	if filter.Kind == "" {
 		return queue, 0, true
 	}
-	kind, exist = v.m.kinds.numbers[filter.Kind]
+	kind, exist = v.m.kinds.Lookup(filter.Kind)
 	return queue, kind, exist
 }
 
@@ -283,7 +285,7 @@ func (v View) selectLazily(search *Search) selection {
 	}
 
 	chanceOf := func(taskMark mark) Chance {
-		cohort := v.m.summaryIndex.cohorts.at(taskMark.cohortNumber())
+		cohort := v.m.summaryIndex.cohorts.At(taskMark.cohortNumber())
 		otherQueue := onlyQueue != nil && cohort.queue != onlyQueue.number
 		otherState := stateMask&(1<<taskMark.state()) == 0
 		if otherQueue || !within.has(cohort.queue) || otherState {
@@ -308,7 +310,7 @@ func (v View) Total(filter *ListFilter) uint64 {
 // search calls look for the records of the tasks that may match.
 func (v View) search(search *Search, look func(r *record) (more bool)) (cursor ID) {
 	var selected selection
-	if v.m.summaryIndex.cohorts.top() > maxSorts && search.Kind == "" {
+	if v.m.summaryIndex.cohorts.Top() > maxSorts && search.Kind == "" {
 		selected = v.selectLazily(search)
 	} else {
 		selected = v.selectCohorts(search)
@@ -343,7 +345,7 @@ func (v View) search(search *Search, look func(r *record) (more bool)) (cursor I
 		}
 
 		iterator.steps += skipsPerVisit - 1 // advance has counted one step
-		rec := v.m.tasks.at(slot)
+		rec := v.m.tasks.At(slot)
 		if !v.matches(rec, &search.ListFilter) {
 			return
 		}
@@ -422,7 +424,7 @@ func (t *taskIterator) run(filter *ListFilter) (finished bool) {
 // runOver is run for a list that has all the selected tasks.
 func (t *taskIterator) runOver(slots []slot) (finished bool) {
 	for _, slot := range slots {
-		id := t.m.tasks.at(slot).id
+		id := t.m.tasks.At(slot).id
 		if more := t.advance(id, slot); !more {
 			return t.remaining == 0
 		}

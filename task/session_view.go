@@ -72,7 +72,7 @@ func (v View) SessionLeases(id uint64) []LeaseRef {
 
 	leases := make([]LeaseRef, 0, session.running)
 	for slot := session.head; slot != 0; {
-		rec := v.m.tasks.at(slot)
+		rec := v.m.tasks.At(slot)
 		leases = append(leases, LeaseRef{ID: rec.id, Token: v.m.tasks.extra(rec).token})
 		slot = rec.next
 	}
@@ -153,8 +153,8 @@ func (v View) HasBacklog(session uint64) bool {
 	}
 
 	suitsClass := func(number uint32) bool {
-		class := v.m.tree.at(number)
-		kind := *v.m.kinds.at(class.index) // a class has its kind in index, and its stage in key
+		class := v.m.tree.At(number)
+		kind := *v.m.kinds.At(class.index) // a class has its kind in index, and its stage in key
 		return worker.takes(kind) && v.m.mayTake(worker, v.m.stages.all[class.key])
 	}
 	return v.anyServedQueue(worker, func(queue *queue) bool {
@@ -197,7 +197,7 @@ func (v View) isWaitingChildFor(session *session, child, parent ID) bool {
 	if slot == 0 {
 		return false
 	}
-	rec := v.m.tasks.at(slot)
+	rec := v.m.tasks.At(slot)
 	if !v.m.waitsFor(rec, parent) {
 		return false
 	}
@@ -214,7 +214,7 @@ func (v View) SessionAssigned(id uint64) bool { return id <= v.m.lastSession }
 func (v View) KeptApart(id ID, session uint64) bool {
 	i := v.m.index.get(id)
 	s, ok := v.m.sessions.get(session)
-	return i != 0 && ok && !v.m.admitted(s).has(v.m.tasks.riskOf(v.m.tasks.at(i)))
+	return i != 0 && ok && !v.m.admitted(s).has(v.m.tasks.riskOf(v.m.tasks.At(i)))
 }
 
 // Stopping returns a session's leases whose tasks have been asked to stop, by ascending token.
@@ -233,8 +233,8 @@ func (v View) leasesWhere(session uint64, selects func(*record) bool) []LeaseRef
 	if !ok {
 		return nil
 	}
-	for i := s.head; i != 0; i = v.m.tasks.at(i).next {
-		if r := v.m.tasks.at(i); selects(r) {
+	for i := s.head; i != 0; i = v.m.tasks.At(i).next {
+		if r := v.m.tasks.At(i); selects(r) {
 			out = append(out, LeaseRef{ID: r.id, Token: v.m.tasks.extra(r).token})
 		}
 	}
@@ -244,7 +244,7 @@ func (v View) leasesWhere(session uint64, selects func(*record) bool) []LeaseRef
 // IsStopping reports whether a task is running and has been asked to stop.
 func (v View) IsStopping(id ID) bool {
 	s := v.m.index.get(id)
-	return s != 0 && v.m.isStopping(v.m.tasks.at(s))
+	return s != 0 && v.m.isStopping(v.m.tasks.At(s))
 }
 
 // LostSessions yields the lost sessions, latest first. The caller may use the iterator after it has
@@ -293,8 +293,8 @@ func (v View) UnrecordedLeases(sessionID uint64) (leases []LeaseRef) {
 		return nil
 	}
 
-	for slot := session.head; slot != 0; slot = v.m.tasks.at(slot).next {
-		rec := v.m.tasks.at(slot)
+	for slot := session.head; slot != 0; slot = v.m.tasks.At(slot).next {
+		rec := v.m.tasks.At(slot)
 		token := v.m.tasks.extra(rec).token
 		_, recorded := slices.BinarySearch(session.startedTokens, token)
 		if !recorded && v.m.tasks.shape(rec).maxDeaths == 1 {

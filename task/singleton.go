@@ -3,6 +3,8 @@ package task
 import (
 	"math"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // singleton is the state of one singleton key in a queue. Only one task with the key runs at a time.
@@ -35,16 +37,16 @@ type queueKey struct {
 
 // singletons holds the singleton keys of all queues.
 type singletons struct {
-	numbered[*singleton]
+	container.Numbered[*singleton]
 	byKey map[queueKey]uint32
 }
 
 func newSingletons() singletons {
-	return singletons{numbered: newNumbered[*singleton](), byKey: map[queueKey]uint32{}}
+	return singletons{Numbered: container.NewNumbered[*singleton](), byKey: map[queueKey]uint32{}}
 }
 
 // of returns the singleton key of a lane, or nil.
-func (t *singletons) of(lane *node) *singleton { return t.get(lane.key &^ heldLane) }
+func (t *singletons) of(lane *node) *singleton { return t.Get(lane.key &^ heldLane) }
 
 // laneKey returns the key of the lane for r. g is nil if r has no singleton key.
 func (g *singleton) laneKey(r *record) uint32 {
@@ -76,10 +78,10 @@ func (m *Machine) singletonFor(q *queue, key string) *singleton {
 	}
 	t := &m.singletons
 	if n, ok := t.byKey[queueKey{q.number, key}]; ok {
-		return t.get(n)
+		return t.Get(n)
 	}
 	g := &singleton{at: queueKey{q.number, strings.Clone(key)}}
-	g.number = t.add(g)
+	g.number = t.Add(g)
 	t.byKey[g.at] = g.number
 	return g
 }
@@ -90,7 +92,7 @@ func (m *Machine) dropSingleton(g *singleton) {
 	}
 	t := &m.singletons
 	delete(t.byKey, g.at)
-	t.drop(g.number)
+	t.Drop(g.number)
 }
 
 // occupySingleton adds change, which is +1 or -1, to the key's running tasks, and opens or closes
@@ -131,8 +133,8 @@ func (m *Machine) keepOrder(g *singleton, r *record, change int) {
 	if g.ordered > 0 {
 		g.next = math.MaxInt64
 		for _, l := range g.lanes {
-			if n := m.tree.at(l); n.key&heldLane == 0 {
-				g.next = min(g.next, readyOrder(m.tasks.at(n.head).order))
+			if n := m.tree.At(l); n.key&heldLane == 0 {
+				g.next = min(g.next, readyOrder(m.tasks.At(n.head).order))
 			}
 		}
 	}
@@ -149,7 +151,7 @@ func (m *Machine) releaseSingleton(r *record, to State) {
 	if !known || to == Running || to == Pending {
 		return
 	}
-	g := m.singletons.get(n)
+	g := m.singletons.Get(n)
 	free := r.state == Pending && (g.ordered > 0 || r.flags&flagOrdered != 0)
 	if r.flags&flagHoldsSingleton != 0 && !waits(to) {
 		r.flags &^= flagHoldsSingleton

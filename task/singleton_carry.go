@@ -16,7 +16,7 @@ func (m *Machine) mayCarry(id ID, q *queue, key string) bool {
 		return true
 	}
 	n, used := m.singletons.byKey[queueKey{q.number, key}]
-	return !used || m.singletons.get(n).holder == id
+	return !used || m.singletons.Get(n).holder == id
 }
 
 // carriesKey reports whether a task would carry a key to q.
@@ -28,7 +28,7 @@ func (m *Machine) carriesKey(r *record, q *queue) bool {
 func (m *Machine) movedCarriers(ids []ID, q *queue) map[ID]bool {
 	carriers := map[ID]bool{}
 	for _, id := range ids {
-		if s := m.index.get(id); s != 0 && m.carriesKey(m.tasks.at(s), q) {
+		if s := m.index.get(id); s != 0 && m.carriesKey(m.tasks.At(s), q) {
 			carriers[id] = true
 		}
 	}

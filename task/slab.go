@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/container"
+
 // The slab holds the live tasks, and a slot is a position in it. A backlog can have millions of
 // tasks, so the fields of a task are split into four parts to save memory:
 //   - The record has the fields that every task needs.
@@ -89,15 +91,15 @@ type extra struct {
 // hasFlag reports whether the task has the flag, or any of them if flag combines several.
 func (r *record) hasFlag(flag uint16) bool { return r.flags&flag != 0 }
 
-// link returns the field in which the pool chains its free items.
-func (r *record) link() *slot { return &r.next }
-func (x *extra) link() *slot  { return &x.timer }
+// Link returns the field in which the pool chains its free items.
+func (r *record) Link() *slot { return &r.next }
+func (x *extra) Link() *slot  { return &x.timer }
 
 // slab stores the live tasks.
 type slab struct {
-	pool[record, *record]
-	extras pool[extra, *extra]
-	shapes interner[shape]
+	container.Pool[record, *record]
+	extras container.Pool[extra, *extra]
+	shapes container.Interner[shape]
 	cold   coldUsage // the memory of each queue's cold fields
 
 	// shared is the memory of each queue's shapes with their dispatch keys, and of the unique keys
@@ -106,13 +108,13 @@ type slab struct {
 }
 
 func newSlab() slab {
-	s := slab{shapes: newInterner(func(s shape) shape { return s })}
-	s.extras.grow() // allocates slot 0, the shared zero extra
+	s := slab{shapes: container.NewInterner(func(s shape) shape { return s })}
+	s.extras.Grow() // allocates slot 0, the shared zero extra
 	return s
 }
 
 // shape returns a task's shape, which must not be modified.
-func (s *slab) shape(rec *record) *shape { return s.shapes.at(rec.shape) }
+func (s *slab) shape(rec *record) *shape { return s.shapes.At(rec.shape) }
 
 // setShape sets or replaces a task's shape.
 func (s *slab) setShape(rec *record, to shape) {
@@ -126,11 +128,11 @@ func (s *slab) setShape(rec *record, to shape) {
 		s.shared.add(to.queue, uniqueFootprint)
 	}
 
-	rec.shape = s.shapes.acquire(to)
+	rec.shape = s.shapes.Acquire(to)
 	s.countShape(rec.shape, +1)
 	if previous != 0 {
 		s.countShape(previous, -1)
-		s.shapes.release(previous)
+		s.shapes.Release(previous)
 	}
 }
 
@@ -138,10 +140,10 @@ func (s *slab) setShape(rec *record, to shape) {
 // +1), and subtracts it when the last task is about to release the shape (sign -1). A shape is
 // stored once, so the tasks in between change nothing.
 func (s *slab) countShape(number uint32, sign int) {
-	interned := s.shapes.held.at(number)
-	hasOneTask := interned.refs == 1
+	hasOneTask := s.shapes.Refs(number) == 1
 	if hasOneTask {
-		s.shared.add(interned.value.queue, sign*interned.value.footprint())
+		shape := s.shapes.At(number)
+		s.shared.add(shape.queue, sign*shape.footprint())
 	}
 }
 
@@ -161,15 +163,15 @@ func (s *slab) reshape(rec *record, change func(s *shape)) {
 }
 
 // extra returns a task's extra for reading. Tasks without one share a zero value.
-func (s *slab) extra(rec *record) *extra { return s.extras.at(rec.extra) }
+func (s *slab) extra(rec *record) *extra { return s.extras.At(rec.extra) }
 
 // extend returns a task's extra for writing, allocating it if necessary. The task keeps the extra
 // until the task leaves memory.
 func (s *slab) extend(rec *record) *extra {
 	if rec.extra == 0 {
-		rec.extra, _ = s.extras.alloc()
+		rec.extra, _ = s.extras.Alloc()
 	}
-	return s.extras.at(rec.extra)
+	return s.extras.At(rec.extra)
 }
 
 // setAt sets extra.at. It does not allocate an extra to store 0.
@@ -188,26 +190,26 @@ func (s *slab) setExtra(rec *record, x extra) {
 
 // release frees a task's record and extra, and releases its shape.
 func (s *slab) release(slot slot) {
-	rec := s.at(slot)
+	rec := s.At(slot)
 	s.cold.add(s.shape(rec).queue, rec.cold, -1)
 	s.countShape(rec.shape, -1)
-	s.shapes.release(rec.shape)
+	s.shapes.Release(rec.shape)
 
 	if rec.extra != 0 {
-		s.extras.release(rec.extra)
+		s.extras.Release(rec.extra)
 	}
-	s.pool.release(slot)
+	s.Pool.Release(slot)
 }
 
 // queueOf returns the queue that a task is in.
 func (m *Machine) queueOf(rec *record) *queue { return m.queues[m.tasks.shape(rec).queue] }
 
 // kindOf returns the name of a task's kind.
-func (m *Machine) kindOf(rec *record) string { return *m.kinds.at(m.tasks.shape(rec).kind) }
+func (m *Machine) kindOf(rec *record) string { return *m.kinds.At(m.tasks.shape(rec).kind) }
 
 // keysOf returns a task's interned dispatch keys.
 func (m *Machine) keysOf(rec *record) *internedKeys {
-	return m.dispatchKeys.at(m.tasks.shape(rec).keys)
+	return m.dispatchKeys.At(m.tasks.shape(rec).keys)
 }
 
 // The flags of a record.
@@ -248,3 +250,7 @@ const (
 	// flagGivesUp means that the task expires at a time in its cold fields; see give_up.go.
 	flagGivesUp
 )
+
+// slot is the position of a value in a pool, or 0 for none. Slots differ between members, so no
+// result or decision may depend on them.
+type slot = uint32

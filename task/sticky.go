@@ -138,8 +138,8 @@ func (m *Machine) unreserve(s slot, r *record) {
 
 // reservedFor returns the session for which a pending task is reserved, or 0.
 func (m *Machine) reservedFor(r *record) uint64 {
-	share := m.tree.at(r.owner).parent
-	return m.stages.all[m.tree.at(m.tree.at(share).parent).key].key.session
+	share := m.tree.At(r.owner).parent
+	return m.stages.all[m.tree.At(m.tree.At(share).parent).key].key.session
 }
 
 // readSticky loads a sticky key from the state file.

@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/container"
+
 // The summary index lets searches and counts examine many live tasks without reading their records,
 // which are twenty times as large as its marks and rarely in the CPU cache.
 //
@@ -13,7 +15,7 @@ package task
 type summaryIndex struct {
 	marks   [][]mark      // by slot, in chunks
 	labels  [][]labelBits // by slot, in the same chunks; nil if no task in the chunk has had labels
-	cohorts numbered[cohort]
+	cohorts container.Numbered[cohort]
 	byKey   map[cohortKey]uint32
 	last    uint32 // recently used cohort, or 0; consecutive tasks usually share one
 	hand    uint32 // last cohort that reclaimCohorts examined
@@ -64,7 +66,7 @@ const (
 )
 
 func newSummaryIndex() summaryIndex {
-	return summaryIndex{cohorts: newNumbered[cohort](), byKey: map[cohortKey]uint32{}}
+	return summaryIndex{cohorts: container.NewNumbered[cohort](), byKey: map[cohortKey]uint32{}}
 }
 
 // at returns the mark of a slot, whose chunk must exist.
@@ -86,7 +88,7 @@ func (m *Machine) updateSummary(slot slot, rec *record, to State) {
 	if isNew {
 		index.setLabels(slot, m.labelBitsOf(rec))
 	} else {
-		index.cohorts.at(number).live[stored.state()]--
+		index.cohorts.At(number).live[stored.state()]--
 	}
 	if to == None || to.Finished() {
 		*stored = 0
@@ -94,16 +96,16 @@ func (m *Machine) updateSummary(slot slot, rec *record, to State) {
 	}
 
 	key := m.cohortOf(rec)
-	if isNew || index.cohorts.at(number).cohortKey != key {
+	if isNew || index.cohorts.At(number).cohortKey != key {
 		number = index.cohort(key)
 	}
-	index.cohorts.at(number).live[to]++
+	index.cohorts.At(number).live[to]++
 	*stored = mark(number)<<markStates | mark(to)
 }
 
 // cohort returns the number of a cohort, creating it if necessary.
 func (x *summaryIndex) cohort(key cohortKey) uint32 {
-	if x.cohorts.at(x.last).cohortKey == key {
+	if x.cohorts.At(x.last).cohortKey == key {
 		return x.last
 	}
 	if number, ok := x.byKey[key]; ok {
@@ -114,7 +116,7 @@ func (x *summaryIndex) cohort(key cohortKey) uint32 {
 	if len(x.byKey) >= fewCohorts {
 		x.reclaimCohorts()
 	}
-	number := x.cohorts.add(cohort{cohortKey: key})
+	number := x.cohorts.Add(cohort{cohortKey: key})
 	x.byKey[key] = number
 	return number
 }
@@ -124,13 +126,13 @@ func (x *summaryIndex) cohort(key cohortKey) uint32 {
 func (x *summaryIndex) reclaimCohorts() {
 	x.last = 0
 	for range reclaimChecks {
-		x.hand = (x.hand + 1) % uint32(x.cohorts.top())
-		candidate := x.cohorts.at(x.hand)
+		x.hand = (x.hand + 1) % uint32(x.cohorts.Top())
+		candidate := x.cohorts.At(x.hand)
 		exists := candidate.cohortKey != cohortKey{}
 		isEmpty := candidate.live == cohort{}.live
 		if exists && isEmpty {
 			delete(x.byKey, candidate.cohortKey)
-			x.cohorts.drop(x.hand)
+			x.cohorts.Drop(x.hand)
 		}
 	}
 }

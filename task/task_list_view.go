@@ -86,14 +86,14 @@ func (v View) runningBetween(after, below ID, limit int) ([]slot, bool) {
 			continue
 		}
 		// Each worker session has a linked list of the tasks that it is running.
-		for i := s.head; i != 0; i = v.m.tasks.at(i).next {
-			if id := v.m.tasks.at(i).id; id > after && (below == 0 || id < below) {
+		for i := s.head; i != 0; i = v.m.tasks.At(i).next {
+			if id := v.m.tasks.At(i).id; id > after && (below == 0 || id < below) {
 				found = append(found, i)
 			}
 		}
 	}
 	slices.SortFunc(found, func(a, b slot) int {
-		return cmp.Compare(v.m.tasks.at(a).id, v.m.tasks.at(b).id)
+		return cmp.Compare(v.m.tasks.At(a).id, v.m.tasks.At(b).id)
 	})
 	return found, true
 }

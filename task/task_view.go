@@ -113,7 +113,7 @@ type Task struct {
 // If it returns false, the task may still be in the history on disk.
 func (v View) Task(id ID) (Task, bool) {
 	if s := v.m.index.get(id); s != 0 {
-		return v.view(v.m.tasks.at(s)), true
+		return v.view(v.m.tasks.At(s)), true
 	}
 	ref, ok := v.m.recent.get(id)
 	if !ok {
@@ -153,7 +153,7 @@ func (v View) outline(t *Task, r *record) {
 func (v View) outlineShape(t *Task, s *shape) {
 	t.Queue = v.m.queues[s.queue].name
 	t.QueueNumber = s.queue
-	t.Kind = *v.m.kinds.at(s.kind)
+	t.Kind = *v.m.kinds.At(s.kind)
 	t.Priority = s.priority
 	t.MaxAttempts = s.maxAttempts
 	t.MaxWorkerDeaths = s.maxDeaths
@@ -206,7 +206,7 @@ func (v View) LeaseOf(id ID) (session, token uint64, ok bool) {
 	if s == 0 {
 		return 0, 0, false
 	}
-	r := v.m.tasks.at(s)
+	r := v.m.tasks.At(s)
 	if r.state != Running {
 		return 0, 0, false
 	}
@@ -216,7 +216,7 @@ func (v View) LeaseOf(id ID) (session, token uint64, ok bool) {
 // LiveQueue returns the queue of a live task, or "" if there is none with the ID.
 func (v View) LiveQueue(id ID) string {
 	if s := v.m.index.get(id); s != 0 {
-		return v.m.queueOf(v.m.tasks.at(s)).name
+		return v.m.queueOf(v.m.tasks.At(s)).name
 	}
 	return ""
 }
@@ -240,7 +240,7 @@ func (v View) LiveWork(id ID) Work {
 		return Work{}
 	}
 
-	rec := v.m.tasks.at(s)
+	rec := v.m.tasks.At(s)
 	work := Work{Queue: v.m.queueOf(rec).name, Kind: v.m.kindOf(rec), Require: v.m.keysOf(rec).require}
 	if len(work.Require) > 0 && work.Require[0] == namedKind {
 		work.Failure = true

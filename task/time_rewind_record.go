@@ -70,7 +70,7 @@ func (m *Machine) rateLimitedKeys() (keys []uniqueKey) {
 }
 
 func (m *Machine) rewindFairKey(key uniqueKey) {
-	t := m.fairKeys.get(m.fairKeys.byStored[key])
+	t := m.fairKeys.Get(m.fairKeys.byStored[key])
 	t.limit = bucket(m.timeRewind.deadline(Time(t.limit)))
 	m.touchFairKey(t)
 	m.limitFairKey(t)
@@ -94,7 +94,7 @@ func (m *Machine) rewindWindow(key uniqueKey) {
 	m.unique[key] = e
 	m.dirty.markUnique(key)
 	m.dirty.bytes += recordOverhead
-	m.alarms.push(alarm{at: e.until, kind: alarmUnique, key: key})
+	m.alarms.Push(alarm{at: e.until, kind: alarmUnique, key: key})
 }
 
 func (m *Machine) rewindSession(index uint32) {
@@ -112,7 +112,7 @@ func (p *producer) rewind(m *Machine) {
 	m.dirty.markID(KindProducer, p.id)
 	m.dirty.bytes += p.size()
 	m.budget -= p.size() / rewindBytes
-	m.alarms.push(alarm{at: after(p.lastUsed, ProducerTTL), kind: alarmProducer, id: p.id})
+	m.alarms.Push(alarm{at: after(p.lastUsed, ProducerTTL), kind: alarmProducer, id: p.id})
 }
 
 // rewindRequests corrects the times of request IDs within the budget, keeping them in order. It
@@ -123,10 +123,10 @@ func (m *Machine) rewindRequests() bool {
 	sequence := max(keyNumber(w.cursor)+1, l.first)
 	for ; sequence < l.end() && m.budget > 0; sequence++ {
 		i := int(sequence - l.first)
-		e := l.entries.at(i)
+		e := l.entries.At(i)
 		at := w.past(e.at)
 		if i > 0 {
-			at = max(at, l.entries.at(i-1).at)
+			at = max(at, l.entries.At(i-1).at)
 		}
 		if at != e.at && sequence < l.firstUnsaved {
 			m.dirty.markID(KindRequest, sequence)

@@ -78,7 +78,7 @@ func (m *Machine) rewindTasks() bool {
 		if m.budget <= 0 {
 			return false
 		}
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		m.budget -= 1 + len(m.coldBytes(rec))/rewindBytes
 		m.timeRewind.cursor = numberKey(uint64(id))
 		m.rewindTask(slot, rec)

@@ -71,7 +71,7 @@ func (m *Machine) returnKey(successor *record, key uniqueKey) {
 	if slot == 0 {
 		return
 	}
-	rec := m.tasks.at(slot)
+	rec := m.tasks.At(slot)
 	if m.hashedUniqueKeyOf(rec) != key {
 		return // one of the two was moved
 	}
@@ -86,7 +86,7 @@ func (m *Machine) unendedSlot(id ID) slot {
 		return 0
 	}
 	slot := m.index.get(id)
-	if slot == 0 || m.tasks.at(slot).state == DeadLetter {
+	if slot == 0 || m.tasks.At(slot).state == DeadLetter {
 		return 0
 	}
 	return slot

@@ -35,7 +35,7 @@ func (v View) UnreachedTasks(queue string, now Time) (found UnreachedTasks) {
 		if examined > maxLanesSeen {
 			break
 		}
-		rec := v.m.tasks.at(slot)
+		rec := v.m.tasks.At(slot)
 		extra := v.m.tasks.extra(rec)
 		leasedRecently := now-extra.started < UnreachedGrace
 		if leasedRecently && rec.state != Running {

@@ -31,7 +31,7 @@ func (v View) PredictIDs(c Command) (ids uint64, exact bool) { return v.m.predic
 func (v View) Now() Time { return v.m.now }
 
 // LiveTasks returns the number of tasks in memory.
-func (v View) LiveTasks() uint64 { return v.m.tasks.live }
+func (v View) LiveTasks() uint64 { return v.m.tasks.Live() }
 
 // FeatureLevel returns the cluster's feature level, which all members support. It never decreases.
 func (v View) FeatureLevel() uint32 { return v.m.level }

@@ -50,7 +50,7 @@ func (t *workflowTable) cancelDeadSteps(m *Machine, ended cascade) (complete boo
 		if slot == 0 {
 			continue
 		}
-		rec := m.tasks.at(slot)
+		rec := m.tasks.At(slot)
 		if rec.state != DeadLetter || m.tasks.extra(rec).reason != ReasonDependency {
 			continue
 		}
@@ -119,7 +119,7 @@ func (t *workflowTable) isCompensated(m *Machine, id ID) bool {
 		if slot == 0 {
 			continue
 		}
-		step := m.coldOf(m.tasks.at(slot))
+		step := m.coldOf(m.tasks.At(slot))
 		if step.workflow != 0 && slices.Contains(step.compensates(), id) {
 			return true
 		}

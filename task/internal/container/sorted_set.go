@@ -1,4 +1,4 @@
-package task
+package container
 
 import (
 	"iter"
@@ -8,32 +8,31 @@ import (
 // sortedChunk is the most items in a chunk of a sorted set. It bounds the items that a change moves.
 const sortedChunk = 256
 
-// comparer is the constraint on the items of a sorted set. compare orders an item's key against
+// comparer is the constraint on the items of a sorted set. Compare orders an item's key against
 // another key.
-type comparer[K any] interface{ compare(key K) int }
+type Comparer[K any] interface{ Compare(key K) int }
 
-// sortedSet holds items with distinct keys, in ascending order. The zero value is empty.
-type sortedSet[K any, T comparer[K]] struct {
+// SortedSet holds items with distinct keys, in ascending order. The zero value is empty.
+type SortedSet[K any, T Comparer[K]] struct {
 	chunks [][]T // none is empty
 	n      int
 }
 
-func (s *sortedSet[K, T]) len() int { return s.n }
+// Len returns the number of items.
+func (s *SortedSet[K, T]) Len() int { return s.n }
 
-// last returns the item with the highest key. The set must not be empty.
-func (s *sortedSet[K, T]) last() T { return lastOf(lastOf(s.chunks)) }
-
-func lastOf[T any](list []T) T { return list[len(list)-1] }
+// Last returns the item with the highest key. The set must not be empty.
+func (s *SortedSet[K, T]) Last() T { return final(final(s.chunks)) }
 
 // find returns the position that an item with the key has or would have. The set must not be empty.
-func (s *sortedSet[K, T]) find(key K) (chunk, i int, found bool) {
-	chunk, _ = slices.BinarySearchFunc(s.chunks[:len(s.chunks)-1], key, func(c []T, key K) int { return lastOf(c).compare(key) })
-	i, found = slices.BinarySearchFunc(s.chunks[chunk], key, T.compare)
+func (s *SortedSet[K, T]) find(key K) (chunk, i int, found bool) {
+	chunk, _ = slices.BinarySearchFunc(s.chunks[:len(s.chunks)-1], key, func(c []T, key K) int { return final(c).Compare(key) })
+	i, found = slices.BinarySearchFunc(s.chunks[chunk], key, T.Compare)
 	return chunk, i, found
 }
 
-// get returns the item with the key, or the zero value.
-func (s *sortedSet[K, T]) get(key K) (item T) {
+// Get returns the item with the key, or the zero value.
+func (s *SortedSet[K, T]) Get(key K) (item T) {
 	if s.n == 0 {
 		return item
 	}
@@ -43,8 +42,8 @@ func (s *sortedSet[K, T]) get(key K) (item T) {
 	return item
 }
 
-// add inserts an item, whose key must not be in the set.
-func (s *sortedSet[K, T]) add(key K, item T) {
+// Add inserts an item, whose key must not be in the set.
+func (s *SortedSet[K, T]) Add(key K, item T) {
 	s.n++
 	if s.n == 1 {
 		s.chunks = [][]T{{item}}
@@ -58,8 +57,8 @@ func (s *sortedSet[K, T]) add(key K, item T) {
 	}
 }
 
-// remove deletes the item with the key, which must be in the set.
-func (s *sortedSet[K, T]) remove(key K) {
+// Remove deletes the item with the key, which must be in the set.
+func (s *SortedSet[K, T]) Remove(key K) {
 	chunk, i, _ := s.find(key)
 	s.n--
 	switch c := slices.Delete(s.chunks[chunk], i, i+1); {
@@ -72,8 +71,8 @@ func (s *sortedSet[K, T]) remove(key K) {
 	}
 }
 
-// from yields the items whose keys are at least key, in order.
-func (s *sortedSet[K, T]) from(key K) iter.Seq[T] {
+// From yields the items whose keys are at least key, in order.
+func (s *SortedSet[K, T]) From(key K) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		if s.n == 0 {
 			return
@@ -87,3 +86,5 @@ func (s *sortedSet[K, T]) from(key K) iter.Seq[T] {
 		}
 	}
 }
+
+func final[T any](list []T) T { return list[len(list)-1] }

@@ -91,35 +91,3 @@ func same(t *testing.T, x *index, at map[ID]slot, above, below ID) {
 		}
 	}
 }
-
-// TestSeriesMatchesSlice compares a series with a slice while it grows and shrinks across chunk boundaries.
-func TestSeriesMatchesSlice(t *testing.T) {
-	var l series[int]
-	var want []int
-	r := rand.New(rand.NewPCG(1, 2))
-	for round := range 40 {
-		for range r.IntN(3 * seriesChunk) {
-			l.push(round)
-			want = append(want, round)
-		}
-		for range min(len(want), r.IntN(3*seriesChunk)) {
-			l.shift()
-			want = want[1:]
-		}
-		for range min(len(want), r.IntN(2*seriesChunk)) {
-			last := len(want) - 1
-			if v := l.pop(); v != want[last] {
-				t.Fatalf("the last item is %d, not %d", v, want[last])
-			}
-			want = want[:last]
-		}
-		if l.len() != len(want) {
-			t.Fatalf("it has %d items, not %d", l.len(), len(want))
-		}
-		for i, v := range want {
-			if *l.at(i) != v {
-				t.Fatalf("item %d is %d, not %d", i, *l.at(i), v)
-			}
-		}
-	}
-}
