@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // auditRecords is the row of KindAudit in recordKinds.
@@ -19,51 +21,51 @@ var auditRecords = recordKind{ // encodeRest saves the new records
 func (r *AuditRecord) append(b []byte, before [sha256.Size]byte) []byte {
 	b = append(b, recordVersion)
 	b = append(b, before[:]...)
-	b = appendUint(b, r.Sequence)
-	b = appendUint(b, r.Position.Index)
-	b = appendInt(b, r.Time)
+	b = wire.AppendUint(b, r.Sequence)
+	b = wire.AppendUint(b, r.Position.Index)
+	b = wire.AppendInt(b, r.Time)
 	b = append(b, byte(r.Code))
-	b = appendUint(b, uint64(r.Changed))
+	b = wire.AppendUint(b, uint64(r.Changed))
 	return r.AuditNote.append(b)
 }
 
 // readAudit decodes a record and its predecessor's hash. The record aliases b.
 func readAudit(b []byte) (record AuditRecord, before [sha256.Size]byte, err error) {
-	r := reader{b: b}
-	if r.byte() != recordVersion || len(r.b) < len(before) {
-		return record, before, errCorrupt
+	r := newReader(b)
+	if r.Byte() != recordVersion || r.Len() < len(before) {
+		return record, before, wire.ErrCorrupt
 	}
-	r.fill(before[:])
+	r.Fill(before[:])
 
-	record.Sequence = r.uint()
-	record.Position = EndOf(r.uint())
-	record.Time = r.int()
-	record.Code = Code(r.byte())
-	record.Changed = r.uint32()
+	record.Sequence = r.Uint()
+	record.Position = EndOf(r.Uint())
+	record.Time = r.Int()
+	record.Code = Code(r.Byte())
+	record.Changed = r.Uint32()
 	record.AuditNote.read(&r)
 	record.readScope(&r)
 
-	record.Kept = len(r.b) == 1 && r.b[0] == keptMark
+	record.Kept = r.Len() == 1 && r.NextIs(keptMark)
 	if record.Kept {
-		r.byte()
+		r.Byte()
 	}
-	return record, before, r.done()
+	return record, before, r.Done()
 }
 
 func (n *AuditNote) append(b []byte) []byte {
 	for _, text := range []string{n.Who, n.From, n.Action, n.Target, n.Reason, n.Outcome} {
-		b = appendBytes(b, text)
+		b = wire.AppendBytes(b, text)
 	}
 	return b
 }
 
 func (n *AuditNote) read(r *reader) {
-	n.Who = r.string()
-	n.From = r.string()
-	n.Action = r.string()
-	n.Target = r.string()
-	n.Reason = r.string()
-	n.Outcome = r.string()
+	n.Who = r.String()
+	n.From = r.String()
+	n.Action = r.String()
+	n.Target = r.String()
+	n.Reason = r.String()
+	n.Outcome = r.String()
 }
 
 // appendScope appends the team and queues, if there are any. In an Audited, either the scope or the
@@ -74,21 +76,21 @@ func (n *AuditNote) appendScope(b []byte) []byte {
 		return b
 	}
 	b = append(b, 0)
-	b = appendBytes(b, n.Team)
-	return appendBytes(b, n.Queues)
+	b = wire.AppendBytes(b, n.Team)
+	return wire.AppendBytes(b, n.Queues)
 }
 
 // readScope decodes the output of appendScope, which may be empty.
 func (n *AuditNote) readScope(r *reader) {
-	if len(r.b) == 0 || r.b[0] != 0 {
+	if !r.NextIs(0) {
 		return
 	}
 
-	r.byte()
-	n.Team = Team(r.string())
-	n.Queues = Team(r.string())
+	r.Byte()
+	n.Team = Team(r.String())
+	n.Queues = Team(r.String())
 	if n.level() == BaseLevel {
-		r.fail()
+		r.Fail()
 	}
 }
 
@@ -144,16 +146,16 @@ func (l *Loader) loadAudit(sequence uint64, value []byte) error {
 	log := &l.m.audit
 	record, _, err := readAudit(value)
 	if err != nil {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	if record.Sequence != sequence || sequence == 0 {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	// The records of the reserve are older than those of the chain, so they must come first.
 	if record.Kept {
 		if len(log.entries) > 0 {
-			return errCorrupt
+			return wire.ErrCorrupt
 		}
 		log.keep(newAuditEntry(&record, bytes.Clone(value)), sequence, false /* unsaved */)
 		return nil
@@ -162,7 +164,7 @@ func (l *Loader) loadAudit(sequence uint64, value []byte) error {
 	// The chain has no gaps, so a repair drops all the records before a gap.
 	if len(log.entries) > 0 && sequence != log.nextSequence() {
 		if l.repair == nil {
-			return errCorrupt
+			return wire.ErrCorrupt
 		}
 		l.repair.note("audit records before record %d are lost: the log now starts there", sequence)
 		loaded := log.appendKept(nil, true /* all */)
@@ -187,7 +189,7 @@ func (a *auditLog) hash(m *Machine) uint64 {
 		return 0
 	}
 	m.scratch = append(m.scratch[:0], a.lastHash[:]...)
-	m.scratch = appendUint(m.scratch, a.firstSequence)
+	m.scratch = wire.AppendUint(m.scratch, a.firstSequence)
 	return hashOf(uint64(KindAudit)<<56, m.scratch) + a.scopeHashSum
 }
 
@@ -203,19 +205,19 @@ func (c *Audited) encode(b []byte) []byte {
 func (c *Audited) decode(r *reader) {
 	c.Note.read(r)
 	c.Note.readScope(r)
-	if len(r.b) > 0 {
+	if r.Len() > 0 {
 		c.Command = r.command(opAudited)
 	}
 }
 
 func (c *AuditGroup) encode(b []byte) []byte {
 	b = c.Note.append(b)
-	b = appendUint(b, uint64(c.Commands))
+	b = wire.AppendUint(b, uint64(c.Commands))
 	return c.Note.appendScope(b)
 }
 
 func (c *AuditGroup) decode(r *reader) {
 	c.Note.read(r)
-	c.Commands = r.uint32()
+	c.Commands = r.Uint32()
 	c.Note.readScope(r)
 }

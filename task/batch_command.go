@@ -3,6 +3,8 @@ package task
 import (
 	"cmp"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // This file declares the commands of batches and their encoding in the log. batch.go applies them.
@@ -86,17 +88,17 @@ const (
 // a task follows. Owner and CreatedBy come last, and only as far as they are set, so that versions
 // that do not know the fields can read a command without them.
 func (c *CreateBatch) encode(b []byte) []byte {
-	b = appendBytes(b, c.Name)
-	b = appendInt(b, c.IdleTimeout)
+	b = wire.AppendBytes(b, c.Name)
+	b = wire.AppendInt(b, c.IdleTimeout)
 	for _, t := range c.Callbacks {
-		b = appendBool(b, t != nil)
+		b = wire.AppendBool(b, t != nil)
 		if t != nil {
 			b = t.append(b)
 		}
 	}
 	if c.CreatedBy != 0 {
 		b = cmp.Or(c.Owner, &BatchOwner{}).append(b)
-		return appendUint(b, uint64(c.CreatedBy))
+		return wire.AppendUint(b, uint64(c.CreatedBy))
 	}
 	if !c.Owner.isZero() {
 		b = c.Owner.append(b)
@@ -105,33 +107,33 @@ func (c *CreateBatch) encode(b []byte) []byte {
 }
 
 func (c *CreateBatch) decode(r *reader) {
-	c.Name = r.string()
-	c.IdleTimeout = r.int()
+	c.Name = r.String()
+	c.IdleTimeout = r.Int()
 	for i := range c.Callbacks {
-		if r.bool() {
+		if r.Bool() {
 			c.Callbacks[i] = new(NewTask)
 			c.Callbacks[i].read(r)
 		}
 	}
-	if len(r.b) == 0 {
+	if r.Len() == 0 {
 		return
 	}
 
 	c.Owner = readBatchOwner(r)
-	hasCreator := len(r.b) > 0
+	hasCreator := r.Len() > 0
 	if hasCreator {
-		c.CreatedBy = ID(r.uint())
+		c.CreatedBy = ID(r.Uint())
 	}
 	if c.CreatedBy == 0 && (hasCreator || c.Owner == nil) { // an absent last field is never encoded
-		r.fail()
+		r.Fail()
 	}
 }
 
-func (c *CloseBatch) encode(b []byte) []byte { return appendUint(b, uint64(c.ID)) }
-func (c *CloseBatch) decode(r *reader)       { c.ID = ID(r.uint()) }
+func (c *CloseBatch) encode(b []byte) []byte { return wire.AppendUint(b, uint64(c.ID)) }
+func (c *CloseBatch) decode(r *reader)       { c.ID = ID(r.Uint()) }
 
-func (c *CancelBatch) encode(b []byte) []byte { return appendUint(b, uint64(c.ID)) }
-func (c *CancelBatch) decode(r *reader)       { c.ID = ID(r.uint()) }
+func (c *CancelBatch) encode(b []byte) []byte { return wire.AppendUint(b, uint64(c.ID)) }
+func (c *CancelBatch) decode(r *reader)       { c.ID = ID(r.Uint()) }
 
 // BatchOwner identifies the creator of a batch. The machine only stores it; the API uses it to
 // authorize requests. The zero value means that the batch has no owner.
@@ -164,16 +166,16 @@ func (o *BatchOwner) size() int {
 
 // append encodes an owner.
 func (o *BatchOwner) append(b []byte) []byte {
-	b = appendBytes(b, o.Name)
-	return appendNames(b, o.Queues)
+	b = wire.AppendBytes(b, o.Name)
+	return wire.AppendNames(b, o.Queues)
 }
 
 // readBatchOwner decodes the output of BatchOwner.append. It returns nil for the zero value. The
 // strings alias the reader's input.
 func readBatchOwner(r *reader) *BatchOwner {
 	o := &BatchOwner{
-		Name:   r.string(),
-		Queues: r.names(),
+		Name:   r.String(),
+		Queues: r.Names(),
 	}
 	if o.isZero() {
 		return nil

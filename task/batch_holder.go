@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // A handler that fans out into a batch may fail halfway. Its next attempt creates another batch, and
 // its unique keys return the tasks of the first attempt. Those that are live join the new batch
 // (batch_member.go). This file counts those that have finished, so that the batch's counts cover the
@@ -91,7 +93,7 @@ func (t *windowTail) appendTags(b []byte) []byte {
 	}
 	if t.countedBy != 0 {
 		b = append(b, tagHolderCountedBy)
-		b = appendUint(b, uint64(t.countedBy))
+		b = wire.AppendUint(b, uint64(t.countedBy))
 	}
 	return b
 }
@@ -101,9 +103,9 @@ func (t *windowTail) readTag(tag byte, r *reader) {
 	case tagHolderIncomplete:
 		t.incomplete = true
 	case tagHolderCountedBy:
-		t.countedBy = ID(r.uint())
+		t.countedBy = ID(r.Uint())
 		if t.countedBy == 0 {
-			r.fail()
+			r.Fail()
 		}
 	default:
 		t.kind.readTag(tag, r)

@@ -83,8 +83,8 @@ func (m *Machine) batchOf(rec *record) ID {
 	if rec.flags&flagBatch == 0 {
 		return 0
 	}
-	r := reader{b: m.coldBytes(rec)[1:]} // after the tag coldBatch
-	return ID(r.uint())
+	r := newReader(m.coldBytes(rec)[1:]) // after the tag coldBatch
+	return ID(r.Uint())
 }
 
 // isInBatch reports whether a batch counts a task.

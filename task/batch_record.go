@@ -1,6 +1,10 @@
 package task
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
+)
 
 // This file encodes batches (batch.go) for the state file, which has one record of KindBatch for
 // each, under its ID:
@@ -44,19 +48,19 @@ var batchRecords = recordKind{
 // append encodes the record of a batch, which batchTable.load reads.
 func (b *batch) append(to []byte) []byte {
 	to = append(to, recordVersion)
-	to = appendBytes(to, b.name)
-	to = appendInt(to, b.created)
-	to = appendInt(to, b.closed)
-	to = appendInt(to, b.ended)
-	to = appendInt(to, b.idle)
-	to = appendInt(to, b.active)
-	to = appendBool(to, b.expired)
+	to = wire.AppendBytes(to, b.name)
+	to = wire.AppendInt(to, b.created)
+	to = wire.AppendInt(to, b.closed)
+	to = wire.AppendInt(to, b.ended)
+	to = wire.AppendInt(to, b.idle)
+	to = wire.AppendInt(to, b.active)
+	to = wire.AppendBool(to, b.expired)
 	for _, count := range b.totals() {
-		to = appendUint(to, *count)
+		to = wire.AppendUint(to, *count)
 	}
-	to = appendBool(to, b.cancelled)
-	to = appendUint(to, uint64(b.mark))
-	to = appendUint(to, uint64(b.cursor))
+	to = wire.AppendBool(to, b.cancelled)
+	to = wire.AppendUint(to, uint64(b.mark))
+	to = wire.AppendUint(to, uint64(b.cursor))
 	for i := range b.callbacks {
 		to = b.callbacks[i].append(to)
 	}
@@ -65,36 +69,36 @@ func (b *batch) append(to []byte) []byte {
 
 // load decodes a batch and adds it to the machine. Batches must be read by ascending ID.
 func (t *batchTable) load(m *Machine, id ID, value []byte) error {
-	r := reader{b: value}
-	version := r.byte()
+	r := newReader(value)
+	version := r.Byte()
 	loaded := &batch{
 		id:      id,
-		name:    strings.Clone(r.string()),
-		created: r.int(),
-		closed:  r.int(),
-		ended:   r.int(),
-		idle:    r.int(),
-		active:  r.int(),
-		expired: r.bool(),
+		name:    strings.Clone(r.String()),
+		created: r.Int(),
+		closed:  r.Int(),
+		ended:   r.Int(),
+		idle:    r.Int(),
+		active:  r.Int(),
+		expired: r.Bool(),
 	}
 	for _, count := range loaded.totals() {
-		*count = r.uint()
+		*count = r.Uint()
 	}
-	loaded.cancelled = r.bool()
-	loaded.mark = ID(r.uint())
-	loaded.cursor = ID(r.uint())
+	loaded.cancelled = r.Bool()
+	loaded.mark = ID(r.Uint())
+	loaded.cursor = ID(r.Uint())
 	for i := range loaded.callbacks {
 		loaded.callbacks[i].read(&r)
 	}
 	loaded.readTags(&r)
-	if r.done() != nil || version != recordVersion {
-		return errCorrupt
+	if r.Done() != nil || version != recordVersion {
+		return wire.ErrCorrupt
 	}
 
 	known := t.order
 	outOfOrder := len(known) > 0 && id <= known[len(known)-1]
 	if outOfOrder || id >= m.nextID {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	t.add(loaded)
@@ -133,40 +137,40 @@ func (c *callback) append(b []byte) []byte {
 		return b
 	}
 
-	b = appendBytes(b, c.template)
-	b = appendInt(b, c.at)
-	b = appendUint(b, uint64(c.task))
+	b = wire.AppendBytes(b, c.template)
+	b = wire.AppendInt(b, c.at)
+	b = wire.AppendUint(b, uint64(c.task))
 	b = append(b, byte(c.code))
-	b = appendUint(b, uint64(c.tries))
-	b = appendInt(b, c.since)
-	return appendInt(b, c.next)
+	b = wire.AppendUint(b, uint64(c.tries))
+	b = wire.AppendInt(b, c.since)
+	return wire.AppendInt(b, c.next)
 }
 
 // read decodes and validates the output of append.
 func (c *callback) read(r *reader) {
-	c.state = CallbackState(r.byteMax(byte(callbackStates - 1)))
+	c.state = CallbackState(r.ByteMax(byte(callbackStates - 1)))
 	if c.state == CallbackNone {
 		return
 	}
 
-	c.template = append([]byte(nil), r.bytes()...) // a copy, because it outlives the input
-	c.at = r.int()
-	c.task = ID(r.uint())
-	c.code = Code(r.byteMax(byte(codeCount - 1)))
-	c.tries = r.uint32()
-	c.since = r.int()
-	c.next = r.int()
+	c.template = append([]byte(nil), r.Bytes()...) // a copy, because it outlives the input
+	c.at = r.Int()
+	c.task = ID(r.Uint())
+	c.code = Code(r.ByteMax(byte(codeCount - 1)))
+	c.tries = r.Uint32()
+	c.since = r.Int()
+	c.next = r.Int()
 	if !c.validTemplate() || !c.validNext() {
-		r.fail()
+		r.Fail()
 	}
 }
 
 // validTemplate reports whether the template decodes to a task that can be a callback.
 func (c *callback) validTemplate() bool {
-	r := reader{b: c.template}
+	r := newReader(c.template)
 	var task NewTask
 	task.read(&r)
-	return r.done() == nil && task.validCallback()
+	return r.Done() == nil && task.validCallback()
 }
 
 // validNext reports whether the retry time is consistent with the state. A callback that is due for
@@ -199,8 +203,8 @@ func (b *batch) appendTags(to []byte) []byte {
 	}
 	for _, hold := range b.holds {
 		to = append(to, tagBatchHold)
-		to = appendUint(to, uint64(hold.queue))
-		to = appendUint(to, hold.sequence)
+		to = wire.AppendUint(to, uint64(hold.queue))
+		to = wire.AppendUint(to, hold.sequence)
 	}
 	for kind := range b.callbacks {
 		if b.callbacks[kind].live {
@@ -209,34 +213,34 @@ func (b *batch) appendTags(to []byte) []byte {
 	}
 	if b.callbackFinishedAt != 0 {
 		to = append(to, tagBatchCallbackFinished)
-		to = appendInt(to, b.callbackFinishedAt)
+		to = wire.AppendInt(to, b.callbackFinishedAt)
 	}
 	if b.schedule != 0 {
 		to = append(to, tagBatchSchedule)
-		to = appendUint(to, uint64(b.schedule))
+		to = wire.AppendUint(to, uint64(b.schedule))
 	}
 	return to
 }
 
 // readTags decodes the output of appendTags. The callbacks must have been read already.
 func (b *batch) readTags(r *reader) {
-	for len(r.b) > 0 {
-		switch r.byte() {
+	for r.Len() > 0 {
+		switch r.Byte() {
 		case tagBatchOwner:
 			b.owner = readBatchOwner(r).clone()
 			if b.owner == nil { // an absent owner is never encoded
-				r.fail()
+				r.Fail()
 			}
 		case tagBatchHold:
 			b.readHold(r)
 		case tagBatchLiveCallback:
 			b.readLiveCallback(r)
 		case tagBatchCallbackFinished:
-			b.callbackFinishedAt = r.int()
+			b.callbackFinishedAt = r.Int()
 		case tagBatchSchedule:
-			b.schedule = ID(r.uint())
+			b.schedule = ID(r.Uint())
 		default:
-			r.fail()
+			r.Fail()
 		}
 	}
 }
@@ -245,12 +249,12 @@ func (b *batch) readTags(r *reader) {
 // queue keeps its history for the batch. Queue numbers start at 1, and must ascend.
 func (b *batch) readHold(r *reader) {
 	hold := &resultHold{
-		queue:    uint32(r.uintMax(maxQueueNumbers)),
-		sequence: r.uint(),
+		queue:    uint32(r.UintMax(maxQueueNumbers)),
+		sequence: r.Uint(),
 	}
 	outOfOrder := len(b.holds) > 0 && hold.queue <= b.holds[len(b.holds)-1].queue
 	if hold.queue == 0 || outOfOrder {
-		r.fail()
+		r.Fail()
 	}
 	b.holds = append(b.holds, hold)
 }
@@ -258,10 +262,10 @@ func (b *batch) readHold(r *reader) {
 // readLiveCallback decodes the value of tagBatchLiveCallback. Only a callback that has been
 // enqueued can have a live task.
 func (b *batch) readLiveCallback(r *reader) {
-	kind := r.byteMax(byte(callbackKinds - 1))
+	kind := r.ByteMax(byte(callbackKinds - 1))
 	b.callbacks[kind].live = true
 	if b.callbacks[kind].state != CallbackDone {
-		r.fail()
+		r.Fail()
 	}
 }
 

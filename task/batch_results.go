@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A batch (batch.go) is a set of tasks, its members, and can enqueue further tasks, its callbacks.
@@ -195,7 +197,7 @@ func (l *Loader) linkBatches() error {
 		broken := batch.dropBrokenLinks(m)
 		if broken && l.repair == nil {
 			return fmt.Errorf("batch %v refers to a missing queue or callback task: %w",
-				id, errCorrupt)
+				id, wire.ErrCorrupt)
 		}
 		if broken {
 			l.repair.note("batch %v referred to a lost queue or callback task", id)

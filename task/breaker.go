@@ -198,7 +198,7 @@ func (t *breakerTable) noteFailure(m *Machine, rec *record, isFirst bool, text s
 // lastErrorOf returns a task's last error, or the zero value. Its strings alias the arena.
 func (m *Machine) lastErrorOf(rec *record) AttemptError {
 	var fields cold
-	last, _ := fields.readLastError(&reader{b: m.coldBytes(rec)})
+	last, _ := fields.readLastError(new(newReader(m.coldBytes(rec))))
 	return last
 }
 

@@ -3,6 +3,8 @@ package task
 import (
 	"maps"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // This file stores and checks breakers (breaker.go). The state file has one record of KindBreaker
@@ -50,16 +52,16 @@ func breakerKey(queue uint32, name string) uniqueKey {
 // append encodes the record of a breaker.
 func (b *breaker) append(out []byte) []byte {
 	out = append(out, recordVersion)
-	out = appendUint(out, uint64(b.queue))
-	out = appendBytes(out, b.name)
+	out = wire.AppendUint(out, uint64(b.queue))
+	out = wire.AppendBytes(out, b.name)
 	out = append(out, b.failures)
-	out = appendInt(out, b.activeAt)
-	out = appendInt(out, b.openedAt)
-	out = appendInt(out, b.pausedUntil)
-	out = appendBool(out, b.newestNext)
-	out = appendUint(out, uint64(b.lastTask))
-	out = appendInt(out, b.lastTook)
-	return appendBytes(out, b.lastError)
+	out = wire.AppendInt(out, b.activeAt)
+	out = wire.AppendInt(out, b.openedAt)
+	out = wire.AppendInt(out, b.pausedUntil)
+	out = wire.AppendBool(out, b.newestNext)
+	out = wire.AppendUint(out, uint64(b.lastTask))
+	out = wire.AppendInt(out, b.lastTook)
+	return wire.AppendBytes(out, b.lastError)
 }
 
 // hashNow returns the breaker's part of the state hash.
@@ -79,32 +81,32 @@ func (t *breakerTable) appendRecord(b []byte, key uniqueKey) []byte {
 // load reads a breaker from the state file. Its queue must be loaded already. The tasks are loaded
 // later, and find its pause when they enter the ready tree.
 func (t *breakerTable) load(m *Machine, key, value []byte) error {
-	r := reader{b: value}
-	version := r.byte()
+	r := newReader(value)
+	version := r.Byte()
 	read := breaker{
-		queue:       r.uint32(),
-		name:        r.string(),
-		failures:    r.byteMax(breakerThreshold),
-		activeAt:    r.int(),
-		openedAt:    r.int(),
-		pausedUntil: r.int(),
-		newestNext:  r.bool(),
-		lastTask:    ID(r.uint()),
-		lastTook:    r.int(),
-		lastError:   r.string(),
+		queue:       r.Uint32(),
+		name:        r.String(),
+		failures:    r.ByteMax(breakerThreshold),
+		activeAt:    r.Int(),
+		openedAt:    r.Int(),
+		pausedUntil: r.Int(),
+		newestNext:  r.Bool(),
+		lastTask:    ID(r.Uint()),
+		lastTook:    r.Int(),
+		lastError:   r.String(),
 	}
-	if r.done() != nil || version != recordVersion {
-		return errCorrupt
+	if r.Done() != nil || version != recordVersion {
+		return wire.ErrCorrupt
 	}
 
 	// Deleting a queue or turning its setting off closes its breakers.
 	if read.queue == 0 || read.queue >= uint32(len(m.queues)) {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	queue := m.queues[read.queue]
 	wantKey := breakerKey(read.queue, read.name)
 	if queue.settings.Breaker == BreakerOff || string(key) != string(wantKey[:]) {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	loaded := t.add(m, read)
@@ -123,7 +125,7 @@ func (q *queueBreakers) appendTag(b []byte) []byte {
 		return b
 	}
 	b = append(b, tagBreakerSince)
-	return appendInt(b, q.since)
+	return wire.AppendInt(b, q.since)
 }
 
 // breakers checks the indexes of the breakers, and the marks that they leave in the ready tree.

@@ -1,15 +1,17 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // This file encodes the core commands for the Raft log. Most of them are declared and documented in
 // command.go. entry.go frames the encoded commands, and new_task_encode.go encodes their tasks.
 //
 // Each command has a pair of methods: encode appends its fields, and decode reads them in the same
-// order. They use the primitives of wire.go:
+// order. They use the primitives of package wire:
 //
-//	appendUint   unsigned varint
-//	appendInt    signed varint, also for times and durations
-//	appendBytes  length as an unsigned varint, then the bytes
-//	appendBool   one byte, 0 or 1
+//	wire.AppendUint   unsigned varint
+//	wire.AppendInt    signed varint, also for times and durations
+//	wire.AppendBytes  length as an unsigned varint, then the bytes
+//	wire.AppendBool   one byte, 0 or 1
 //
 // A list is its length followed by its elements. decode returns no error, because the reader
 // remembers malformed input and the caller checks it once at the end.
@@ -27,90 +29,90 @@ const digestMarker = 0
 // encode ends with two optional fields, either of which may be absent: Digest, which identifies the
 // input of the request, and Owner, which identifies the caller.
 func (c *Enqueue) encode(b []byte) []byte {
-	b = appendUint(b, c.Producer)
-	b = appendUint(b, c.Sequence)
-	b = appendUint(b, uint64(c.Part))
-	b = appendUint(b, c.AckedBelow)
-	b = appendUint(b, uint64(len(c.Tasks)))
+	b = wire.AppendUint(b, c.Producer)
+	b = wire.AppendUint(b, c.Sequence)
+	b = wire.AppendUint(b, uint64(c.Part))
+	b = wire.AppendUint(b, c.AckedBelow)
+	b = wire.AppendUint(b, uint64(len(c.Tasks)))
 	for i := range c.Tasks {
 		b = c.Tasks[i].append(b)
 	}
 
 	if c.Digest != 0 {
 		b = append(b, digestMarker)
-		b = appendUint(b, c.Digest)
+		b = wire.AppendUint(b, c.Digest)
 	}
 	return appendOwner(b, c.Owner)
 }
 
 func (c *Enqueue) decode(r *reader) {
-	c.Producer = r.uint()
-	c.Sequence = r.uint()
-	c.Part = r.uint32()
-	c.AckedBelow = r.uint()
-	count := r.countOf(minNewTask)
+	c.Producer = r.Uint()
+	c.Sequence = r.Uint()
+	c.Part = r.Uint32()
+	c.AckedBelow = r.Uint()
+	count := r.CountOf(minNewTask)
 	c.Tasks = r.spare.take(count)
 	for i := range c.Tasks {
 		c.Tasks[i].read(r)
 	}
 
-	if len(r.b) > 0 && r.b[0] == digestMarker {
-		r.byte() // skip the marker
-		c.Digest = r.uint()
+	if r.NextIs(digestMarker) {
+		r.Byte() // skip the marker
+		c.Digest = r.Uint()
 		if c.Digest == 0 { // encode would have omitted it
-			r.fail()
+			r.Fail()
 		}
 	}
 	c.Owner = r.owner()
 }
 
 func (c *OpenProducer) encode(b []byte) []byte {
-	b = appendBytes(b, c.Name)
+	b = wire.AppendBytes(b, c.Name)
 	return appendOwner(b, c.Owner)
 }
 
 func (c *OpenProducer) decode(r *reader) {
-	c.Name = r.string()
+	c.Name = r.String()
 	c.Owner = r.owner()
 }
 
 // encode ends with TTL and Local, which are omitted if neither is set.
 func (c *OpenSession) encode(b []byte) []byte {
-	b = appendBytes(b, c.Worker)
-	b = appendBytes(b, c.Pool)
-	b = appendUint(b, uint64(len(c.Queues)))
+	b = wire.AppendBytes(b, c.Worker)
+	b = wire.AppendBytes(b, c.Pool)
+	b = wire.AppendUint(b, uint64(len(c.Queues)))
 	for i := range c.Queues {
 		b = appendQueueWeight(b, &c.Queues[i])
 	}
-	b = appendNames(b, c.Kinds)
+	b = wire.AppendNames(b, c.Kinds)
 	b = appendLabels(b, c.Labels)
 
 	if c.TTL != 0 || c.Local {
-		b = appendInt(b, c.TTL)
-		b = appendBool(b, c.Local)
+		b = wire.AppendInt(b, c.TTL)
+		b = wire.AppendBool(b, c.Local)
 	}
 	return b
 }
 
 func (c *OpenSession) decode(r *reader) {
-	c.Worker = r.string()
-	c.Pool = r.string()
-	c.Queues = make([]QueueWeight, r.count())
+	c.Worker = r.String()
+	c.Pool = r.String()
+	c.Queues = make([]QueueWeight, r.Count())
 	for i := range c.Queues {
 		c.Queues[i] = r.queueWeight()
 	}
-	c.Kinds = make([]string, r.count())
+	c.Kinds = make([]string, r.Count())
 	for i := range c.Kinds {
-		c.Kinds[i] = r.string()
+		c.Kinds[i] = r.String()
 	}
 	c.Labels = r.labels()
 
-	if len(r.b) > 0 {
-		c.TTL = r.int()
-		c.Local = r.bool()
+	if r.Len() > 0 {
+		c.TTL = r.Int()
+		c.Local = r.Bool()
 		unset := c.TTL == 0 && !c.Local // encode would have omitted both
 		if c.TTL < 0 || unset {
-			r.fail()
+			r.Fail()
 		}
 	}
 }
@@ -125,91 +127,91 @@ const (
 
 // appendQueueWeight encodes one queue of an OpenSession. MaxRunning is omitted if it is not set.
 func appendQueueWeight(b []byte, q *QueueWeight) []byte {
-	b = appendBytes(b, q.Queue)
+	b = wire.AppendBytes(b, q.Queue)
 	if q.MaxRunning == 0 {
-		return appendUint(b, uint64(q.Weight))
+		return wire.AppendUint(b, uint64(q.Weight))
 	}
-	b = appendUint(b, uint64(q.Weight)|maxRunningFollows)
-	return appendUint(b, uint64(q.MaxRunning))
+	b = wire.AppendUint(b, uint64(q.Weight)|maxRunningFollows)
+	return wire.AppendUint(b, uint64(q.MaxRunning))
 }
 
 // queueWeight decodes the output of appendQueueWeight.
 func (r *reader) queueWeight() (q QueueWeight) {
-	q.Queue = r.string()
-	weight := r.uintMax(maxEncodedWeight)
+	q.Queue = r.String()
+	weight := r.UintMax(maxEncodedWeight)
 	q.Weight = uint16(weight) // without maxRunningFollows
 	if weight >= maxRunningFollows {
-		q.MaxRunning = r.uint16()
+		q.MaxRunning = r.Uint16()
 	}
 	return q
 }
 
-func (c *CloseSession) encode(b []byte) []byte { return appendUint(b, c.Session) }
-func (c *CloseSession) decode(r *reader)       { c.Session = r.uint() }
+func (c *CloseSession) encode(b []byte) []byte { return wire.AppendUint(b, c.Session) }
+func (c *CloseSession) decode(r *reader)       { c.Session = r.Uint() }
 
 func (c *ExpireSessions) encode(b []byte) []byte {
-	b = appendUint(b, c.Term)
-	b = appendUint(b, uint64(len(c.Sessions)))
+	b = wire.AppendUint(b, c.Term)
+	b = wire.AppendUint(b, uint64(len(c.Sessions)))
 	for _, s := range c.Sessions {
-		b = appendUint(b, s.Session)
+		b = wire.AppendUint(b, s.Session)
 		b = appendTokens(b, s.Started)
 	}
 	return b
 }
 
 func (c *ExpireSessions) decode(r *reader) {
-	c.Term = r.uint()
-	c.Sessions = make([]Expiry, r.count())
+	c.Term = r.Uint()
+	c.Sessions = make([]Expiry, r.Count())
 	for i := range c.Sessions {
 		c.Sessions[i] = Expiry{
-			Session: r.uint(),
+			Session: r.Uint(),
 			Started: r.tokens(),
 		}
 	}
 }
 
 func (c *MarkSilent) encode(b []byte) []byte {
-	b = appendUint(b, c.Term)
-	b = appendUint(b, uint64(len(c.Silences)))
+	b = wire.AppendUint(b, c.Term)
+	b = wire.AppendUint(b, uint64(len(c.Silences)))
 	for _, s := range c.Silences {
-		b = appendUint(b, s.Session)
-		b = appendInt(b, s.For)
+		b = wire.AppendUint(b, s.Session)
+		b = wire.AppendInt(b, s.For)
 	}
 	return b
 }
 
 func (c *MarkSilent) decode(r *reader) {
-	c.Term = r.uint()
-	c.Silences = make([]Silence, r.count())
+	c.Term = r.Uint()
+	c.Silences = make([]Silence, r.Count())
 	for i := range c.Silences {
 		c.Silences[i] = Silence{
-			Session: r.uint(),
-			For:     r.int(),
+			Session: r.Uint(),
+			For:     r.Int(),
 		}
 	}
 }
 
 func (c *Checksum) encode(b []byte) []byte {
-	b = appendUint(b, c.Agreed)
-	return appendUint(b, c.Hash)
+	b = wire.AppendUint(b, c.Agreed)
+	return wire.AppendUint(b, c.Hash)
 }
 
 func (c *Checksum) decode(r *reader) {
-	c.Agreed = r.uint()
-	c.Hash = r.uint()
+	c.Agreed = r.Uint()
+	c.Hash = r.Uint()
 }
 
-func (c *RaiseFeatureLevel) encode(b []byte) []byte { return appendUint(b, uint64(c.Level)) }
-func (c *RaiseFeatureLevel) decode(r *reader)       { c.Level = r.uint32() }
+func (c *RaiseFeatureLevel) encode(b []byte) []byte { return wire.AppendUint(b, uint64(c.Level)) }
+func (c *RaiseFeatureLevel) decode(r *reader)       { c.Level = r.Uint32() }
 
 func (c *Lease) encode(b []byte) []byte {
-	b = appendUint(b, c.Session)
-	return appendUint(b, uint64(c.Max))
+	b = wire.AppendUint(b, c.Session)
+	return wire.AppendUint(b, uint64(c.Max))
 }
 
 func (c *Lease) decode(r *reader) {
-	c.Session = r.uint()
-	c.Max = r.uint32()
+	c.Session = r.Uint()
+	c.Max = r.Uint32()
 }
 
 // encode writes the list of outcomes. The kind of an outcome determines which fields it has:
@@ -222,20 +224,20 @@ func (c *Lease) decode(r *reader) {
 // list of outcomes is followed by the MissedSteps of every outcome. appendRevoke writes both Revoke
 // and Hold.
 func (c *Finish) encode(b []byte) []byte {
-	b = appendUint(b, uint64(len(c.Outcomes)))
+	b = wire.AppendUint(b, uint64(len(c.Outcomes)))
 	for i := range c.Outcomes {
 		o := &c.Outcomes[i]
-		b = appendUint(b, uint64(o.ID))
-		b = appendUint(b, o.Token)
-		b = appendFlagged(b, byte(o.Kind), o.UsedSteps)
-		b = appendUint(b, o.Session)
-		b = appendBytes(b, o.Data)
+		b = wire.AppendUint(b, uint64(o.ID))
+		b = wire.AppendUint(b, o.Token)
+		b = wire.AppendFlagged(b, byte(o.Kind), o.UsedSteps)
+		b = wire.AppendUint(b, o.Session)
+		b = wire.AppendBytes(b, o.Data)
 		if o.Kind != OutcomeComplete {
-			b = appendInt(b, o.Delay)
+			b = wire.AppendInt(b, o.Delay)
 			b = o.appendRevoke(b)
 		}
 		if o.Kind == OutcomeSuspend {
-			b = appendNumbers(b, o.Await)
+			b = wire.AppendNumbers(b, o.Await)
 			b = append(b, o.suspensionFlags())
 		}
 	}
@@ -243,23 +245,23 @@ func (c *Finish) encode(b []byte) []byte {
 }
 
 func (c *Finish) decode(r *reader) {
-	c.Outcomes = make([]Outcome, r.countOf(minOutcome))
+	c.Outcomes = make([]Outcome, r.CountOf(minOutcome))
 	for i := range c.Outcomes {
 		o := &c.Outcomes[i]
-		o.ID = ID(r.uint())
-		o.Token = r.uint()
-		kind, usedSteps := r.flagged(byte(outcomeCount - 1))
+		o.ID = ID(r.Uint())
+		o.Token = r.Uint()
+		kind, usedSteps := r.Flagged(byte(outcomeCount - 1))
 		o.Kind = OutcomeKind(kind)
 		o.UsedSteps = usedSteps
-		o.Session = r.uint()
-		o.Data = r.bytes()
+		o.Session = r.Uint()
+		o.Data = r.Bytes()
 		if o.Kind != OutcomeComplete {
-			o.Delay = r.int()
+			o.Delay = r.Int()
 			o.readRevoke(r)
 		}
 		if o.Kind == OutcomeSuspend {
-			o.Await = r.numbers()
-			flags := r.byteMax(suspendFirst | suspendShielded)
+			o.Await = r.Numbers()
+			flags := r.ByteMax(suspendFirst | suspendShielded)
 			o.First = flags&suspendFirst != 0
 			o.Shielded = flags&suspendShielded != 0
 		}
@@ -292,24 +294,24 @@ const minOutcome = 5
 const maxPercent = 100
 
 func (c *Progress) encode(b []byte) []byte {
-	b = appendUint(b, uint64(len(c.Items)))
+	b = wire.AppendUint(b, uint64(len(c.Items)))
 	for _, p := range c.Items {
-		b = appendUint(b, uint64(p.ID))
-		b = appendUint(b, p.Token)
+		b = wire.AppendUint(b, uint64(p.ID))
+		b = wire.AppendUint(b, p.Token)
 		b = append(b, p.Percent)
-		b = appendBytes(b, p.Message)
+		b = wire.AppendBytes(b, p.Message)
 	}
 	return b
 }
 
 func (c *Progress) decode(r *reader) {
-	c.Items = make([]ProgressItem, r.count())
+	c.Items = make([]ProgressItem, r.Count())
 	for i := range c.Items {
 		c.Items[i] = ProgressItem{
-			ID:      ID(r.uint()),
-			Token:   r.uint(),
-			Percent: r.byteMax(maxPercent),
-			Message: r.string(),
+			ID:      ID(r.Uint()),
+			Token:   r.Uint(),
+			Percent: r.ByteMax(maxPercent),
+			Message: r.String(),
 		}
 	}
 }
@@ -318,15 +320,15 @@ func (c *Progress) decode(r *reader) {
 func (c *Cancel) encode(b []byte) []byte {
 	b = appendIDs(b, c.IDs)
 	if c.Grace != 0 {
-		b = appendInt(b, c.Grace)
+		b = wire.AppendInt(b, c.Grace)
 	}
 	return b
 }
 
 func (c *Cancel) decode(r *reader) {
 	c.IDs = r.ids()
-	if len(r.b) > 0 {
-		c.Grace = r.int()
+	if r.Len() > 0 {
+		c.Grace = r.Int()
 	}
 }
 
@@ -340,89 +342,89 @@ func (c *Delete) encode(b []byte) []byte {
 
 func (c *Delete) decode(r *reader) {
 	c.IDs = r.ids()
-	c.Only = State(r.byteMax(byte(DeadLetter)))
+	c.Only = State(r.ByteMax(byte(DeadLetter)))
 }
 
 func (c *Reset) encode(b []byte) []byte { return appendIDs(b, c.IDs) }
 func (c *Reset) decode(r *reader)       { c.IDs = r.ids() }
 
 func (c *DeleteFinished) encode(b []byte) []byte {
-	b = appendUint(b, uint64(len(c.Refs)))
+	b = wire.AppendUint(b, uint64(len(c.Refs)))
 	for _, f := range c.Refs {
-		b = appendUint(b, uint64(f.ID))
-		b = appendUint(b, uint64(f.Queue))
-		b = appendUint(b, f.Sequence)
+		b = wire.AppendUint(b, uint64(f.ID))
+		b = wire.AppendUint(b, uint64(f.Queue))
+		b = wire.AppendUint(b, f.Sequence)
 	}
 	return b
 }
 
 func (c *DeleteFinished) decode(r *reader) {
-	c.Refs = make([]FinishedRef, r.count())
+	c.Refs = make([]FinishedRef, r.Count())
 	for i := range c.Refs {
 		c.Refs[i] = FinishedRef{
-			ID:       ID(r.uint()),
-			Queue:    r.uint32(),
-			Sequence: r.uint(),
+			ID:       ID(r.Uint()),
+			Queue:    r.Uint32(),
+			Sequence: r.Uint(),
 		}
 	}
 }
 
 func (c *Reschedule) encode(b []byte) []byte {
-	b = appendUint(b, uint64(c.ID))
-	b = appendInt(b, c.RunAt)
-	b = appendInt(b, c.Delay)
-	b = appendBool(b, c.KeepTime)
+	b = wire.AppendUint(b, uint64(c.ID))
+	b = wire.AppendInt(b, c.RunAt)
+	b = wire.AppendInt(b, c.Delay)
+	b = wire.AppendBool(b, c.KeepTime)
 	return append(b, c.Priority)
 }
 
 func (c *Reschedule) decode(r *reader) {
-	c.ID = ID(r.uint())
-	c.RunAt = r.int()
-	c.Delay = r.int()
-	c.KeepTime = r.bool()
-	c.Priority = r.byte()
+	c.ID = ID(r.Uint())
+	c.RunAt = r.Int()
+	c.Delay = r.Int()
+	c.KeepTime = r.Bool()
+	c.Priority = r.Byte()
 	if c.Priority >= priorities && c.Priority != KeepPriority {
-		r.fail()
+		r.Fail()
 	}
 }
 
 func (c *Move) encode(b []byte) []byte {
-	b = appendBytes(b, c.Queue)
+	b = wire.AppendBytes(b, c.Queue)
 	return appendIDs(b, c.IDs)
 }
 
 func (c *Move) decode(r *reader) {
-	c.Queue = r.string()
+	c.Queue = r.String()
 	c.IDs = r.ids()
 }
 
 // encode ends with the settings that are stored as tagged fields; see tail.go.
 func (c *SetQueue) encode(b []byte) []byte {
-	b = appendBytes(b, c.Queue)
-	b = appendUint(b, uint64(c.Fields))
+	b = wire.AppendBytes(b, c.Queue)
+	b = wire.AppendUint(b, uint64(c.Fields))
 	b = c.Settings.append(b)
 	return c.Settings.appendTags(b)
 }
 
 func (c *SetQueue) decode(r *reader) {
-	c.Queue = r.string()
-	c.Fields = SettingsField(r.uint32())
+	c.Queue = r.String()
+	c.Fields = SettingsField(r.Uint32())
 	c.Settings.read(r)
 	r.tail(&c.Settings)
 }
 
 func (c *SetQueueMode) encode(b []byte) []byte {
-	b = appendBytes(b, c.Queue)
+	b = wire.AppendBytes(b, c.Queue)
 	return append(b, byte(c.Mode))
 }
 
 func (c *SetQueueMode) decode(r *reader) {
-	c.Queue = r.string()
-	c.Mode = QueueMode(r.byteMax(byte(queueModeCount - 1)))
+	c.Queue = r.String()
+	c.Mode = QueueMode(r.ByteMax(byte(queueModeCount - 1)))
 }
 
-func (c *PurgeQueue) encode(b []byte) []byte { return appendBytes(b, c.Queue) }
-func (c *PurgeQueue) decode(r *reader)       { c.Queue = r.string() }
+func (c *PurgeQueue) encode(b []byte) []byte { return wire.AppendBytes(b, c.Queue) }
+func (c *PurgeQueue) decode(r *reader)       { c.Queue = r.String() }
 
 func (*Tick) encode(b []byte) []byte { return b }
 func (*Tick) decode(*reader)         {}
@@ -432,61 +434,61 @@ func (*ResumeCluster) decode(*reader)         {}
 
 func (c *InstallImage) encode(b []byte) []byte {
 	b = append(b, c.SHA256[:]...)
-	b = appendUint(b, c.Timeline)
-	b = appendUint(b, c.Term)
+	b = wire.AppendUint(b, c.Timeline)
+	b = wire.AppendUint(b, c.Term)
 	return c.Adopt.append(b)
 }
 
 func (c *InstallImage) decode(r *reader) {
-	r.fill(c.SHA256[:])
-	c.Timeline = r.uint()
-	c.Term = r.uint()
+	r.Fill(c.SHA256[:])
+	c.Timeline = r.Uint()
+	c.Term = r.Uint()
 	c.Adopt.read(r)
 }
 
 // encode nests the wrapped command with its own frame, so that decode can find where that command
 // ends and the optional Owner begins.
 func (c *Request) encode(b []byte) []byte {
-	b = appendBytes(b, c.ID)
+	b = wire.AppendBytes(b, c.ID)
 	b = AppendCommand(b, c.Command)
 	if c.Owner != "" {
 		b = appendOwner(b, c.Owner)
-		b = appendBool(b, c.SkipShared)
+		b = wire.AppendBool(b, c.SkipShared)
 	}
 	return b
 }
 
 func (c *Request) decode(r *reader) {
-	c.ID = r.string()
+	c.ID = r.String()
 	c.Command = r.command(opRequest)
 	c.Owner = r.owner()
 	if c.Owner != "" {
-		c.SkipShared = r.bool()
+		c.SkipShared = r.Bool()
 	}
 }
 
 func (c *ResetQuiet) encode(b []byte) []byte {
 	b = appendIDs(b, c.IDs)
-	return appendInt(b, c.Before)
+	return wire.AppendInt(b, c.Before)
 }
 
 func (c *ResetQuiet) decode(r *reader) {
 	c.IDs = r.ids()
-	c.Before = r.int()
+	c.Before = r.Int()
 }
 
-func (c *DeleteQueue) encode(b []byte) []byte { return appendBytes(b, c.Queue) }
-func (c *DeleteQueue) decode(r *reader)       { c.Queue = r.string() }
+func (c *DeleteQueue) encode(b []byte) []byte { return wire.AppendBytes(b, c.Queue) }
+func (c *DeleteQueue) decode(r *reader)       { c.Queue = r.String() }
 
 func (c *Replace) encode(b []byte) []byte {
-	b = appendUint(b, uint64(c.ID))
+	b = wire.AppendUint(b, uint64(c.ID))
 	return c.Task.append(b)
 }
 
 func (c *Replace) decode(r *reader) {
-	c.ID = ID(r.uint())
+	c.ID = ID(r.Uint())
 	c.Task.read(r)
 }
 
-func (c *DrainSession) encode(b []byte) []byte { return appendUint(b, c.Session) }
-func (c *DrainSession) decode(r *reader)       { c.Session = r.uint() }
+func (c *DrainSession) encode(b []byte) []byte { return wire.AppendUint(b, c.Session) }
+func (c *DrainSession) decode(r *reader)       { c.Session = r.Uint() }

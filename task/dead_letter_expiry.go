@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // A dead letter is a task that has failed permanently. It stays in memory so that an operator can
 // inspect or retry it. This file deletes the dead letters that have outlived their queue's
 // DeadLetterRetention.
@@ -127,15 +129,15 @@ func (e *deadLetterExpiry) rewind(to Time) {
 }
 
 func (e *deadLetterExpiry) append(b []byte) []byte {
-	b = appendInt(b, e.due)
-	return appendUint(b, uint64(e.cursor))
+	b = wire.AppendInt(b, e.due)
+	return wire.AppendUint(b, uint64(e.cursor))
 }
 
 // read decodes the output of append. It rejects the zero value, which is never stored.
 func (e *deadLetterExpiry) read(r *reader) {
-	e.due = r.int()
-	e.cursor = ID(r.uint())
+	e.due = r.Int()
+	e.cursor = ID(r.Uint())
 	if e.due < 0 || *e == (deadLetterExpiry{}) {
-		r.fail()
+		r.Fail()
 	}
 }

@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // This file declares the types that describe a dependency between two tasks (dependency.go), and
 // their encodings. A task that depends on another is its child, and the other is its parent:
 //
@@ -93,26 +95,26 @@ type ParentOutcome struct {
 }
 
 func (o *ParentOutcome) append(b []byte) []byte {
-	b = appendUint(b, uint64(o.ID))
+	b = wire.AppendUint(b, uint64(o.ID))
 	b = append(b, byte(o.State))
-	b = appendBytes(b, o.Ref)
-	b = appendBytes(b, o.Result)
-	return appendBool(b, o.Omitted)
+	b = wire.AppendBytes(b, o.Ref)
+	b = wire.AppendBytes(b, o.Result)
+	return wire.AppendBool(b, o.Omitted)
 }
 
 func (o *ParentOutcome) read(r *reader) {
-	o.ID = ID(r.uint())
-	o.State = State(r.byteMax(byte(stateCount - 1)))
-	o.Ref = r.string()
-	o.Result = r.bytes()
-	o.Omitted = r.bool()
+	o.ID = ID(r.Uint())
+	o.State = State(r.ByteMax(byte(stateCount - 1)))
+	o.Ref = r.String()
+	o.Result = r.Bytes()
+	o.Omitted = r.Bool()
 }
 
 func appendEdges(b []byte, edges []Edge) []byte {
-	b = appendUint(b, uint64(len(edges)))
+	b = wire.AppendUint(b, uint64(len(edges)))
 	for _, edge := range edges {
-		b = appendUint(b, uint64(edge.Parent))
-		b = appendUint(b, uint64(edge.Member))
+		b = wire.AppendUint(b, uint64(edge.Parent))
+		b = wire.AppendUint(b, uint64(edge.Member))
 		b = append(b, byte(edge.When))
 	}
 	return b
@@ -120,7 +122,7 @@ func appendEdges(b []byte, edges []Edge) []byte {
 
 // edges decodes the output of appendEdges.
 func (r *reader) edges() []Edge {
-	count := r.count()
+	count := r.Count()
 	if count == 0 {
 		return nil
 	}
@@ -128,9 +130,9 @@ func (r *reader) edges() []Edge {
 	edges := make([]Edge, count)
 	for i := range edges {
 		edges[i] = Edge{
-			Parent: ID(r.uint()),
-			Member: r.uint32(),
-			When:   EdgeWhen(r.byteMax(byte(edgeWhenCount - 1))),
+			Parent: ID(r.Uint()),
+			Member: r.Uint32(),
+			When:   EdgeWhen(r.ByteMax(byte(edgeWhenCount - 1))),
 		}
 	}
 	return edges
@@ -143,10 +145,10 @@ func (t *NewTask) usesGraph() bool {
 
 // appendGraph encodes the fields for workflows and conditional dependencies.
 func (t *NewTask) appendGraph(b []byte) []byte {
-	b = appendBytes(b, t.Ref)
+	b = wire.AppendBytes(b, t.Ref)
 	b = append(b, byte(t.OnParentFailure))
 	b = appendEdges(b, t.Edges)
-	b = appendUint(b, uint64(len(t.Ended)))
+	b = wire.AppendUint(b, uint64(len(t.Ended)))
 	for i := range t.Ended {
 		b = t.Ended[i].append(b)
 	}
@@ -155,10 +157,10 @@ func (t *NewTask) appendGraph(b []byte) []byte {
 
 // readGraph decodes the output of appendGraph.
 func (t *NewTask) readGraph(r *reader) {
-	t.Ref = r.string()
-	t.OnParentFailure = ParentFailure(r.byteMax(byte(parentFailureCount - 1)))
+	t.Ref = r.String()
+	t.OnParentFailure = ParentFailure(r.ByteMax(byte(parentFailureCount - 1)))
 	t.Edges = r.edges()
-	if n := r.count(); n > 0 {
+	if n := r.Count(); n > 0 {
 		t.Ended = make([]ParentOutcome, n)
 		for i := range t.Ended {
 			t.Ended[i].read(r)

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A task that depends on other tasks (dependency.go) receives their outcomes and results with its
@@ -283,12 +285,12 @@ func (m *Machine) appendParent(b []byte, id ID) []byte {
 
 // decodeParentRecord decodes the output of appendParent. The outcome aliases the record.
 func decodeParentRecord(record []byte) (ParentOutcome, error) {
-	r := reader{b: record}
-	version := r.byte()
+	r := newReader(record)
+	version := r.Byte()
 	var outcome ParentOutcome
 	outcome.read(&r)
-	if r.done() != nil || version != recordVersion {
-		return ParentOutcome{}, errCorrupt
+	if r.Done() != nil || version != recordVersion {
+		return ParentOutcome{}, wire.ErrCorrupt
 	}
 	return outcome, nil
 }
@@ -307,7 +309,7 @@ func (m *Machine) readParent(id ID, record []byte) error {
 	}
 	hasEnded := outcome.State == None || outcome.State == DeadLetter || outcome.State.Finished()
 	if outcome.ID != id || len(outcome.Result) > maxPayload || !hasEnded {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	m.parents.byID[id] = &parent{omitted: outcome.Omitted}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rowlock/rowlock/task/internal/container"
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A task's dispatch keys decide when it may be leased, and by which worker:
@@ -42,9 +43,9 @@ func (k *dispatchKeys) needsOwnLane() bool {
 
 // append encodes the keys for lookup in a dispatchKeyTable.
 func (k *dispatchKeys) append(b []byte) []byte {
-	b = appendBytes(b, k.fairKey)
-	b = appendBytes(b, k.singleton)
-	b = appendBytes(b, k.sticky)
+	b = wire.AppendBytes(b, k.fairKey)
+	b = wire.AppendBytes(b, k.singleton)
+	b = wire.AppendBytes(b, k.sticky)
 	return appendLabels(b, k.require)
 }
 

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // documentRecords is the row of KindDocument in recordKinds. Quotas are stored as documents.
@@ -19,10 +21,10 @@ var documentRecords = recordKind{
 func (d *document) append(b []byte) []byte {
 	b = append(b, recordVersion)
 	b = append(b, byte(d.Space))
-	b = appendBytes(b, d.Name)
-	b = appendUint(b, d.Revision)
-	b = appendInt(b, d.ChangedAt)
-	return appendBytes(b, d.Body)
+	b = wire.AppendBytes(b, d.Name)
+	b = wire.AppendUint(b, d.Revision)
+	b = wire.AppendInt(b, d.ChangedAt)
+	return wire.AppendBytes(b, d.Body)
 }
 
 // encodeDocument encodes a document, such as an access token or an alert.
@@ -41,26 +43,26 @@ func (d *document) hashNow(m *Machine) uint64 {
 
 // load loads a document from the state file.
 func (t *documentTable) load(key, value []byte) error {
-	r := reader{b: value}
-	version := r.byte()
+	r := newReader(value)
+	version := r.Byte()
 	loaded := &document{Document: Document{
-		Space:     DocumentSpace(r.byte()),
-		Name:      strings.Clone(r.string()),
-		Revision:  r.uint(),
-		ChangedAt: r.int(),
-		Body:      bytes.Clone(r.bytes()),
+		Space:     DocumentSpace(r.Byte()),
+		Name:      strings.Clone(r.String()),
+		Revision:  r.Uint(),
+		ChangedAt: r.Int(),
+		Body:      bytes.Clone(r.Bytes()),
 	}}
-	if r.done() != nil || version != recordVersion {
-		return errCorrupt
+	if r.Done() != nil || version != recordVersion {
+		return wire.ErrCorrupt
 	}
 	if loaded.Space == 0 || loaded.Revision == 0 {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	// A record under any other key would not be replaced or deleted with the document.
 	wantKey := documentKey(loaded.Space, loaded.Name)
 	if !bytes.Equal(key, wantKey[:]) {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	t.add(wantKey, loaded)
@@ -92,26 +94,26 @@ func (t *documentTable) kept(m *Machine) (kept []Record) {
 
 func (c *PutDocument) encode(b []byte) []byte {
 	b = append(b, byte(c.Space))
-	b = appendBytes(b, c.Name)
-	b = appendBytes(b, c.Body)
-	return appendUint(b, c.If)
+	b = wire.AppendBytes(b, c.Name)
+	b = wire.AppendBytes(b, c.Body)
+	return wire.AppendUint(b, c.If)
 }
 
 func (c *PutDocument) decode(r *reader) {
-	c.Space = DocumentSpace(r.byte())
-	c.Name = r.string()
-	c.Body = r.bytes()
-	c.If = r.uint()
+	c.Space = DocumentSpace(r.Byte())
+	c.Name = r.String()
+	c.Body = r.Bytes()
+	c.If = r.Uint()
 }
 
 func (c *DeleteDocument) encode(b []byte) []byte {
 	b = append(b, byte(c.Space))
-	b = appendBytes(b, c.Name)
-	return appendUint(b, c.If)
+	b = wire.AppendBytes(b, c.Name)
+	return wire.AppendUint(b, c.If)
 }
 
 func (c *DeleteDocument) decode(r *reader) {
-	c.Space = DocumentSpace(r.byte())
-	c.Name = r.string()
-	c.If = r.uint()
+	c.Space = DocumentSpace(r.Byte())
+	c.Name = r.String()
+	c.If = r.Uint()
 }

@@ -1,6 +1,10 @@
 package task
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
+)
 
 // This file defines the format of an entry: the data of one Raft log entry. The proposer, the
 // member that writes the entry, calls AppendHeader and then AppendCommand for each command. Every
@@ -118,25 +122,25 @@ func ReadHeader(entry []byte) (Header, error) {
 
 // splitHeader returns an entry's header and its encoded commands.
 func splitHeader(entry []byte) (h Header, commands []byte, err error) {
-	r := reader{b: entry}
-	version := r.byte()
+	r := newReader(entry)
+	version := r.Byte()
 	h = Header{
-		Time: Time(r.fixed64()),
-		Seed: r.fixed64(),
-		Node: r.fixed64(),
-		Seq:  r.fixed64(),
+		Time: Time(r.Fixed64()),
+		Seed: r.Fixed64(),
+		Node: r.Fixed64(),
+		Seq:  r.Fixed64(),
 	}
 	if version&^jumpFlag == timelineVersion {
-		h.Timeline = r.fixed64()
+		h.Timeline = r.Fixed64()
 	}
 	if version&jumpFlag != 0 {
-		h.Jump = Time(r.fixed64())
+		h.Jump = Time(r.Fixed64())
 	}
 	// The comparison rejects an unknown version, and an optional field that is present but zero.
-	if r.bad || version != h.version() {
-		return Header{}, nil, errCorrupt
+	if r.Failed() || version != h.version() {
+		return Header{}, nil, wire.ErrCorrupt
 	}
-	return h, r.b, nil
+	return h, r.Remaining(), nil
 }
 
 // ReadEntry decodes a whole entry. The commands alias its bytes, which must not change while the
@@ -194,7 +198,7 @@ func readCommand(b []byte, spare *spareTasks, enclosing opcode) (Command, []byte
 	e, rest := splitCommand(b)
 	c := newCommand(e.op)
 	if c == nil {
-		return nil, nil, errCorrupt
+		return nil, nil, wire.ErrCorrupt
 	}
 	return c, rest, e.decode(c, &reader{spare: spare, enclosing: enclosing})
 }
@@ -234,37 +238,37 @@ func splitFrame(b []byte) (op opcode, body, rest []byte) {
 	return op, b[:n:n], b[n:]
 }
 
-// decode reads the body and the tail into c. It returns errCorrupt if either is malformed or has
+// decode reads the body and the tail into c. It returns wire.ErrCorrupt if either is malformed or has
 // bytes left over.
 func (e *encodedCommand) decode(c Command, r *reader) error {
-	r.b = e.body
+	r.Continue(e.body)
 	c.decode(r)
-	if r.done() != nil || len(e.tail) == 0 {
-		return r.done()
+	if r.Done() != nil || len(e.tail) == 0 {
+		return r.Done()
 	}
 	t, ok := c.(tailed)
 	if !ok {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
-	r.b = e.tail
+	r.Continue(e.tail)
 	r.tail(t)
-	return r.done()
+	return r.Done()
 }
 
 // command decodes the command that is nested in a Request or an Audited. wrapper is the outer
 // command's opcode. Each type of wrapper may occur only once in a nesting, which bounds the
 // recursion on corrupt input.
 func (r *reader) command(wrapper opcode) Command {
-	if e, _ := splitCommand(r.b); e.op == wrapper || e.op == r.enclosing {
-		r.fail()
+	if e, _ := splitCommand(r.Remaining()); e.op == wrapper || e.op == r.enclosing {
+		r.Fail()
 		return nil
 	}
-	c, rest, err := readCommand(r.b, r.spare, wrapper)
+	c, rest, err := readCommand(r.Remaining(), r.spare, wrapper)
 	if err != nil {
-		r.fail()
+		r.Fail()
 		return nil
 	}
-	r.b = rest
+	r.Continue(rest)
 	return c
 }
 

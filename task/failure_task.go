@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rowlock/rowlock/task/internal/container"
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A task with a FailureHandler creates a failure task in the transition that makes it a dead
@@ -36,17 +37,17 @@ type FailedTask struct {
 func (h FailureHandler) Size() int { return len(h.Kind) + len(h.Queue) }
 
 func (h FailureHandler) append(b []byte) []byte {
-	b = appendBytes(b, h.Kind)
-	return appendBytes(b, h.Queue)
+	b = wire.AppendBytes(b, h.Kind)
+	return wire.AppendBytes(b, h.Queue)
 }
 
 func (r *reader) failureHandler() FailureHandler {
 	h := FailureHandler{
-		Kind:  r.string(),
-		Queue: r.string(),
+		Kind:  r.String(),
+		Queue: r.String(),
 	}
 	if h.Kind == "" {
-		r.fail()
+		r.Fail()
 	}
 	return h
 }
@@ -60,22 +61,22 @@ func (f *FailedTask) Size() int {
 }
 
 func (f *FailedTask) append(b []byte) []byte {
-	b = appendUint(b, uint64(f.ID))
-	b = appendBytes(b, f.Kind)
-	b = appendBytes(b, f.Queue)
+	b = wire.AppendUint(b, uint64(f.ID))
+	b = wire.AppendBytes(b, f.Kind)
+	b = wire.AppendBytes(b, f.Queue)
 	b = append(b, byte(f.Reason))
-	b = appendBytes(b, f.Error)
-	return appendBytes(b, f.WaitingForQueue)
+	b = wire.AppendBytes(b, f.Error)
+	return wire.AppendBytes(b, f.WaitingForQueue)
 }
 
 func (r *reader) failedTask() *FailedTask {
 	return &FailedTask{
-		ID:              ID(r.uint()),
-		Kind:            r.string(),
-		Queue:           r.string(),
-		Reason:          Reason(r.byteMax(byte(ReasonDependency))),
-		Error:           r.string(),
-		WaitingForQueue: r.string(),
+		ID:              ID(r.Uint()),
+		Kind:            r.String(),
+		Queue:           r.String(),
+		Reason:          Reason(r.ByteMax(byte(ReasonDependency))),
+		Error:           r.String(),
+		WaitingForQueue: r.String(),
 	}
 }
 

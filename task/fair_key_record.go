@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // A fair key groups the tasks of a queue, such as those of one customer, and the groups take turns
 // in dispatch (fair_key.go). This file encodes the record of a fair key, which has these fields:
 //
@@ -36,16 +38,16 @@ func (t *fairKey) append(b []byte) []byte {
 	}
 
 	b = append(b, version)
-	b = appendUint(b, uint64(t.at.queue))
-	b = appendBytes(b, t.at.key)
-	b = appendInt(b, t.turn)
-	b = appendUint(b, uint64(t.used))
-	b = appendInt(b, int64(t.limit))
+	b = wire.AppendUint(b, uint64(t.at.queue))
+	b = wire.AppendBytes(b, t.at.key)
+	b = wire.AppendInt(b, t.turn)
+	b = wire.AppendUint(b, uint64(t.used))
+	b = wire.AppendInt(b, int64(t.limit))
 	if version >= activeFairKey {
-		b = appendInt(b, int64(t.reading))
+		b = wire.AppendInt(b, int64(t.reading))
 	}
 	if version >= flooredFairKey {
-		b = appendInt(b, int64(t.floorSeen))
+		b = wire.AppendInt(b, int64(t.floorSeen))
 	}
 	if t.own != nil {
 		b = t.own.append(b)
@@ -55,30 +57,30 @@ func (t *fairKey) append(b []byte) []byte {
 
 // readFairKey loads a fair key from the state file. Its queue must be loaded already.
 func (m *Machine) readFairKey(b []byte) error {
-	r := reader{b: b}
-	version := r.byteMax(flooredFairKey)
-	queueNumber := r.uint32()
-	name := r.string()
-	turn := r.int()
-	used := r.uint16()
-	limit := bucket(r.int())
+	r := newReader(b)
+	version := r.ByteMax(flooredFairKey)
+	queueNumber := r.Uint32()
+	name := r.String()
+	turn := r.Int()
+	used := r.Uint16()
+	limit := bucket(r.Int())
 	var keyReading, floorSeen reading
 	if version >= activeFairKey {
-		keyReading = reading(r.int())
+		keyReading = reading(r.Int())
 	}
 	if version >= flooredFairKey {
-		floorSeen = reading(r.int())
+		floorSeen = reading(r.Int())
 	}
 	var own KeyLimits
-	if len(r.b) > 0 && name != "" { // the tasks without a key cannot have limits
+	if r.Len() > 0 && name != "" { // the tasks without a key cannot have limits
 		own = r.keyLimits()
 	}
 
-	if r.done() != nil || version < recordVersion {
-		return errCorrupt
+	if r.Done() != nil || version < recordVersion {
+		return wire.ErrCorrupt
 	}
 	if queueNumber == 0 || queueNumber >= uint32(len(m.queues)) {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	queue := m.queues[queueNumber]

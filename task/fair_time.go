@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // With FairnessTime, a free slot goes to the fair key with the best standing: the lowest load, and
 // then the lowest reading. Turns only break ties. ADR 10 gives the reasons.
 //
@@ -55,19 +57,19 @@ func (c *fairClock) setWeight(t *fairKey, weight uint16) {
 func (c *fairClock) appendTag(b []byte) []byte {
 	if c.now != 0 || c.rest != 0 {
 		b = append(b, tagFairClock)
-		b = appendInt(b, int64(c.now))
-		b = appendInt(b, c.rest)
+		b = wire.AppendInt(b, int64(c.now))
+		b = wire.AppendInt(b, c.rest)
 	}
 	if c.floor != 0 {
 		b = append(b, tagFairFloor)
-		b = appendInt(b, int64(c.floor))
+		b = wire.AppendInt(b, int64(c.floor))
 	}
 	return b
 }
 
 func (c *fairClock) read(r *reader) {
-	c.now = reading(r.int())
-	c.rest = r.int()
+	c.now = reading(r.Int())
+	c.rest = r.Int()
 }
 
 // SharesTime reports whether the fair keys share the workers' time. Under a rate, starts are what

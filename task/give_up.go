@@ -1,6 +1,10 @@
 package task
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
+)
 
 // NewTask.GiveUpAfter is a time to live that does not end when the task starts. Once the period has
 // passed, no attempt starts or resumes, and a waiting task expires. A running attempt may finish,
@@ -23,16 +27,16 @@ type giveUp struct {
 }
 
 func (g giveUp) append(b []byte) []byte {
-	b = appendInt(b, g.period)
-	b = appendInt(b, g.at)
-	return appendInt(b, g.countedAt)
+	b = wire.AppendInt(b, g.period)
+	b = wire.AppendInt(b, g.at)
+	return wire.AppendInt(b, g.countedAt)
 }
 
 func (r *reader) giveUp() giveUp {
 	return giveUp{
-		period:    r.int(),
-		at:        r.int(),
-		countedAt: r.int(),
+		period:    r.Int(),
+		at:        r.Int(),
+		countedAt: r.Int(),
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/rowlock/rowlock/task/internal/container"
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A task that finishes leaves memory and joins its queue's history, where it gets the next sequence
@@ -362,23 +363,23 @@ func (h *history) recordErasure(sequence uint64) bool {
 }
 
 func (h *history) appendErased(b []byte) []byte {
-	b = appendUint(b, uint64(len(h.erasedRanges)))
+	b = wire.AppendUint(b, uint64(len(h.erasedRanges)))
 	for _, erased := range h.erasedRanges {
-		b = appendUint(b, erased.first)
-		b = appendUint(b, erased.next-erased.first)
+		b = wire.AppendUint(b, erased.first)
+		b = wire.AppendUint(b, erased.next-erased.first)
 	}
 	return b
 }
 
 func (h *history) readErased(r *reader) {
-	h.erasedRanges = make([]sequenceRange, r.uintMax(maxErased))
+	h.erasedRanges = make([]sequenceRange, r.UintMax(maxErased))
 	for i := range h.erasedRanges {
-		first := r.uint()
-		length := r.uint()
+		first := r.Uint()
+		length := r.Uint()
 		erased := sequenceRange{first: first, next: first + length}
 		h.erasedRanges[i] = erased
 		if erased.first >= erased.next || erased.next > h.next {
-			r.fail()
+			r.Fail()
 		}
 	}
 }
@@ -394,24 +395,24 @@ type Headline struct {
 // ReadHeadline decodes only the start of a history record, which is enough for a search to reject
 // most records.
 func ReadHeadline(b []byte) (headline Headline, err error) {
-	r := reader{b: b}
-	if r.byte() != recordVersion {
-		return headline, errCorrupt
+	r := newReader(b)
+	if r.Byte() != recordVersion {
+		return headline, wire.ErrCorrupt
 	}
 
-	headline.State = State(r.byteMax(byte(stateCount - 1)))
-	r.byte() // reason
-	headline.Priority = r.byte()
-	r.byte() // worker deaths
-	r.byte() // maximum worker deaths
-	headline.ID = ID(r.uint())
-	r.uint()   // queue number
-	r.uint()   // history sequence
-	r.string() // queue name
-	headline.Kind = r.string()
+	headline.State = State(r.ByteMax(byte(stateCount - 1)))
+	r.Byte() // reason
+	headline.Priority = r.Byte()
+	r.Byte() // worker deaths
+	r.Byte() // maximum worker deaths
+	headline.ID = ID(r.Uint())
+	r.Uint()   // queue number
+	r.Uint()   // history sequence
+	r.String() // queue name
+	headline.Kind = r.String()
 
-	if r.bad || !headline.State.Finished() {
-		return headline, errCorrupt
+	if r.Failed() || !headline.State.Finished() {
+		return headline, wire.ErrCorrupt
 	}
 	return headline, nil
 }

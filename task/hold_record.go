@@ -3,6 +3,8 @@ package task
 import (
 	"maps"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // This file encodes holds (hold.go), which keep some of a queue's tasks from being leased. The log
@@ -17,7 +19,7 @@ import (
 //	version | queue number | target | until | reason | set by | set at | task ID
 //
 // The version and scope are single bytes. Times and durations are signed varints, in microseconds,
-// and the other numbers are unsigned varints. A string is preceded by its length (wire.go).
+// and the other numbers are unsigned varints. A string is preceded by its length (package wire).
 //
 // Released encodings never change; tail.go says where new fields go.
 
@@ -50,78 +52,78 @@ var holdRecords = recordKind{
 // append encodes a target.
 func (t HoldTarget) append(b []byte) []byte {
 	b = append(b, byte(t.Scope))
-	return appendBytes(b, t.Name)
+	return wire.AppendBytes(b, t.Name)
 }
 
 // holdTarget decodes a target. It rejects an unknown scope, and a name if the scope is HoldQueue,
 // which would let one queue have several holds on all its tasks.
 func (r *reader) holdTarget() HoldTarget {
 	target := HoldTarget{
-		Scope: HoldScope(r.byteMax(byte(HoldQueue))),
-		Name:  r.string(),
+		Scope: HoldScope(r.ByteMax(byte(HoldQueue))),
+		Name:  r.String(),
 	}
 	strayName := target.Scope == HoldQueue && target.Name != ""
 	if target.Scope == 0 || strayName {
-		r.fail()
+		r.Fail()
 	}
 	return target
 }
 
 func (c *HoldTasks) encode(b []byte) []byte {
-	b = appendBytes(b, c.Queue)
+	b = wire.AppendBytes(b, c.Queue)
 	b = c.Target.append(b)
-	b = appendInt(b, c.For)
-	b = appendBytes(b, c.Reason)
-	return appendBytes(b, c.SetBy)
+	b = wire.AppendInt(b, c.For)
+	b = wire.AppendBytes(b, c.Reason)
+	return wire.AppendBytes(b, c.SetBy)
 }
 
 func (c *HoldTasks) decode(r *reader) {
-	c.Queue = r.string()
+	c.Queue = r.String()
 	c.Target = r.holdTarget()
-	c.For = r.int()
-	c.Reason = r.string()
-	c.SetBy = r.string()
+	c.For = r.Int()
+	c.Reason = r.String()
+	c.SetBy = r.String()
 }
 
 func (c *LiftHold) encode(b []byte) []byte {
-	b = appendBytes(b, c.Queue)
+	b = wire.AppendBytes(b, c.Queue)
 	return c.Target.append(b)
 }
 
 func (c *LiftHold) decode(r *reader) {
-	c.Queue = r.string()
+	c.Queue = r.String()
 	c.Target = r.holdTarget()
 }
 
 // appendRevoke encodes an outcome's Revoke, followed by its Hold if it has one. The high bit of the
 // first byte says whether it does.
 func (o *Outcome) appendRevoke(b []byte) []byte {
-	b = appendFlagged(b, byte(o.Revoke), o.Hold != nil)
+	b = wire.AppendFlagged(b, byte(o.Revoke), o.Hold != nil)
 	if o.Hold != nil {
-		b = appendBytes(b, o.Hold.Reason)
+		b = wire.AppendBytes(b, o.Hold.Reason)
 	}
 	return b
 }
 
 // readRevoke decodes the output of appendRevoke.
 func (o *Outcome) readRevoke(r *reader) {
-	revoke, holds := r.flagged(byte(revokeCount - 1))
+	revoke, holds := r.Flagged(byte(revokeCount - 1))
 	o.Revoke = RevokeReason(revoke)
 	if holds {
-		o.Hold = &KeyHold{Reason: r.string()}
+		o.Hold = &KeyHold{Reason: r.String()}
 	}
 }
 
 // append encodes the record of a hold, which holdTable.load reads.
 func (h *hold) append(b []byte) []byte {
 	b = append(b, recordVersion)
-	b = appendUint(b, uint64(h.queue))
+	b = wire.AppendUint(b, uint64(h.queue))
 	b = h.Target.append(b)
-	b = appendInt(b, h.Until)
-	b = appendBytes(b, h.Reason)
-	b = appendBytes(b, h.SetBy)
-	b = appendInt(b, h.SetAt)
-	return appendUint(b, uint64(h.Task))
+	b = wire.AppendInt(b, h.Until)
+	b = wire.AppendBytes(b, h.Reason)
+	b = wire.AppendBytes(b, h.SetBy)
+	b = wire.AppendInt(b, h.SetAt)
+	return wire.AppendUint(b, uint64(h.Task))
 }
 
 // hashNow returns the hold's part of the state hash. The kind, in the top byte of the seed, keeps
@@ -141,34 +143,34 @@ func (t *holdTable) appendRecord(b []byte, key uniqueKey) []byte {
 
 // load reads a hold from the state file and puts it in force. Its queue must be loaded already.
 func (t *holdTable) load(m *Machine, key, value []byte) error {
-	r := reader{b: value}
-	version := r.byte()
-	queueNumber := r.uint32()
+	r := newReader(value)
+	version := r.Byte()
+	queueNumber := r.Uint32()
 	active := ActiveHold{
 		Target: r.holdTarget(),
-		Until:  r.int(),
-		Reason: r.string(),
-		SetBy:  r.string(),
-		SetAt:  r.int(),
-		Task:   ID(r.uint()),
+		Until:  r.Int(),
+		Reason: r.String(),
+		SetBy:  r.String(),
+		SetAt:  r.Int(),
+		Task:   ID(r.Uint()),
 	}
-	if r.done() != nil || version != recordVersion {
-		return errCorrupt
+	if r.Done() != nil || version != recordVersion {
+		return wire.ErrCorrupt
 	}
 
 	// The queue must exist, because deleting a queue ends its holds.
 	if queueNumber == 0 || queueNumber >= uint32(len(m.queues)) {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	queue := m.queues[queueNumber]
 	if queue == m.tombstone {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	// A record under any other key would not be deleted when the hold ends.
 	wantKey := active.Target.storedKey(queueNumber)
 	if string(key) != string(wantKey[:]) {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	t.place(m, queue, active)

@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // A cluster can be replaced by an empty one, a backup or a copy of its directories while its
 // clients and workers keep running. The replacement does not know which values its predecessor
 // issued, and a copy cannot be told from a restart. The counters therefore follow the clock: each
@@ -120,30 +122,30 @@ func (m *Machine) raiseCounters(least Counters, now Time) {
 }
 
 func (c *AdvanceCounters) encode(b []byte) []byte {
-	b = appendUint(b, c.Spare)
-	b = appendInt(b, c.Now)
+	b = wire.AppendUint(b, c.Spare)
+	b = wire.AppendInt(b, c.Now)
 	if l := c.Least; l != (Counters{}) {
-		b = appendUint(b, uint64(l.NextID))
-		b = appendUint(b, l.LastToken)
-		b = appendUint(b, l.LastSession)
-		b = appendUint(b, l.LastProducer)
+		b = wire.AppendUint(b, uint64(l.NextID))
+		b = wire.AppendUint(b, l.LastToken)
+		b = wire.AppendUint(b, l.LastSession)
+		b = wire.AppendUint(b, l.LastProducer)
 	}
 	return b
 }
 
 func (c *AdvanceCounters) decode(r *reader) {
-	c.Spare = r.uint()
-	c.Now = r.int()
-	if len(r.b) == 0 {
+	c.Spare = r.Uint()
+	c.Now = r.Int()
+	if r.Len() == 0 {
 		return
 	}
 	c.Least = Counters{
-		NextID:       ID(r.uint()),
-		LastToken:    r.uint(),
-		LastSession:  r.uint(),
-		LastProducer: r.uint(),
+		NextID:       ID(r.Uint()),
+		LastToken:    r.Uint(),
+		LastSession:  r.Uint(),
+		LastProducer: r.Uint(),
 	}
 	if c.Least == (Counters{}) { // the encoding is unique
-		r.fail()
+		r.Fail()
 	}
 }

@@ -1,6 +1,10 @@
 package task
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
+)
 
 // This file records the leases of a task that did not count as attempts. Without that record, a
 // user could not tell why a task started more often than its attempts show. The most recent ones
@@ -41,25 +45,25 @@ func (m *Machine) recordInterruption(r *record, worker string) {
 // appendInterruptions encodes the length of the list, and then the fields of each element. It is
 // part of the state file's format.
 func appendInterruptions(b []byte, list []Interruption) []byte {
-	b = appendUint(b, uint64(len(list)))
+	b = wire.AppendUint(b, uint64(len(list)))
 	for _, i := range list {
-		b = appendInt(b, i.StartedAt)
-		b = appendInt(b, i.EndedAt)
-		b = appendUint(b, uint64(i.Attempt))
-		b = appendBytes(b, i.Worker)
+		b = wire.AppendInt(b, i.StartedAt)
+		b = wire.AppendInt(b, i.EndedAt)
+		b = wire.AppendUint(b, uint64(i.Attempt))
+		b = wire.AppendBytes(b, i.Worker)
 	}
 	return b
 }
 
 // interruptions decodes the output of appendInterruptions.
 func (r *reader) interruptions() []Interruption {
-	list := make([]Interruption, r.count())
+	list := make([]Interruption, r.Count())
 	for i := range list {
 		list[i] = Interruption{
-			StartedAt: r.int(),
-			EndedAt:   r.int(),
-			Attempt:   r.uint16(),
-			Worker:    r.string(),
+			StartedAt: r.Int(),
+			EndedAt:   r.Int(),
+			Attempt:   r.Uint16(),
+			Worker:    r.String(),
 		}
 	}
 	return list

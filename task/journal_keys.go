@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A step's idempotency key is PREFIX/NAME, or PREFIX.ITERATION/NAME. Workers build it, and this
@@ -33,8 +35,8 @@ type iterationTable []byte
 
 func newIterationTable(list []Iteration) (t iterationTable) {
 	for _, i := range list {
-		t = appendBytes(t, i.Prefix)
-		t = appendUint(t, uint64(i.Number))
+		t = wire.AppendBytes(t, i.Prefix)
+		t = wire.AppendUint(t, uint64(i.Number))
 	}
 	return t
 }
@@ -42,9 +44,9 @@ func newIterationTable(list []Iteration) (t iterationTable) {
 // all yields prefixes that alias the table.
 func (t iterationTable) all() iter.Seq2[string, uint32] {
 	return func(yield func(string, uint32) bool) {
-		for r := (reader{b: t}); len(r.b) > 0; {
-			prefix := r.string()
-			number := r.uint32()
+		for r := newReader(t); r.Len() > 0; {
+			prefix := r.String()
+			number := r.Uint32()
 			if !yield(prefix, number) {
 				return
 			}
@@ -53,12 +55,12 @@ func (t iterationTable) all() iter.Seq2[string, uint32] {
 }
 
 func (t iterationTable) valid() bool {
-	r := reader{b: t}
-	for len(r.b) > 0 {
-		r.string() // prefix
-		r.uint32() // number
+	r := newReader(t)
+	for r.Len() > 0 {
+		r.String() // prefix
+		r.Uint32() // number
 	}
-	return !r.bad
+	return !r.Failed()
 }
 
 func (t iterationTable) list() (list []Iteration) {
@@ -119,25 +121,25 @@ type replacedChildren []byte
 func newReplacedChildren(list []ReplacedChild) (t replacedChildren) {
 	for _, c := range list {
 		t = binary.BigEndian.AppendUint64(t, c.Digest)
-		t = appendBytes(t, c.KeyPrefix)
+		t = wire.AppendBytes(t, c.KeyPrefix)
 	}
 	return t
 }
 
 func (t replacedChildren) valid() bool {
-	r := reader{b: t}
-	for len(r.b) > 0 {
-		r.fixed64() // digest
-		r.string()  // key prefix
+	r := newReader(t)
+	for r.Len() > 0 {
+		r.Fixed64() // digest
+		r.String()  // key prefix
 	}
-	return !r.bad
+	return !r.Failed()
 }
 
 func (t replacedChildren) list() (list []ReplacedChild) {
-	for r := (reader{b: t}); len(r.b) > 0; {
+	for r := newReader(t); r.Len() > 0; {
 		list = append(list, ReplacedChild{
-			Digest:    r.fixed64(),
-			KeyPrefix: strings.Clone(r.string()),
+			Digest:    r.Fixed64(),
+			KeyPrefix: strings.Clone(r.String()),
 		})
 	}
 	return list
@@ -150,7 +152,7 @@ func digestOf(b []byte) uint64 {
 }
 
 func (st *stepState) childDigest(name string) uint64 {
-	b := appendUint(nil, uint64(st.iterations.of(name)))
+	b := wire.AppendUint(nil, uint64(st.iterations.of(name)))
 	b = append(b, name...)
 	return digestOf(b)
 }
@@ -177,9 +179,9 @@ func (st *stepState) inheritanceOfChild(name string) *Inheritance {
 		return nil
 	}
 	digest := st.childDigest(name)
-	for r := (reader{b: st.replaced}); len(r.b) > 0; {
-		stored := r.fixed64()
-		prefix := r.string()
+	for r := newReader(st.replaced); r.Len() > 0; {
+		stored := r.Fixed64()
+		prefix := r.String()
 		if stored == digest {
 			return &Inheritance{KeyPrefix: strings.Clone(prefix)}
 		}

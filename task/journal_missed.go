@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A missed step is a step that a task's journal (journal.go) has recorded, but that the handler did
@@ -87,18 +89,18 @@ type nameList []byte
 
 func newNameList(names []string) (list nameList) {
 	for _, name := range names {
-		list = appendBytes(list, name)
+		list = wire.AppendBytes(list, name)
 	}
 	return list
 }
 
 // decode returns copies of the names, and whether the encoding is valid.
 func (l nameList) decode() (names []string, ok bool) {
-	r := reader{b: l}
-	for len(r.b) > 0 {
-		names = append(names, strings.Clone(r.string()))
+	r := newReader(l)
+	for r.Len() > 0 {
+		names = append(names, strings.Clone(r.String()))
 	}
-	return names, !r.bad
+	return names, !r.Failed()
 }
 
 func (o Outcome) missesSteps() bool { return len(o.MissedSteps) > 0 }
@@ -111,21 +113,21 @@ func (c *Finish) appendMissedSteps(b []byte) []byte {
 	}
 	for i := range c.Outcomes {
 		missed := newNameList(c.Outcomes[i].MissedSteps)
-		b = appendBytes(b, missed)
+		b = wire.AppendBytes(b, missed)
 	}
 	return b
 }
 
 // readMissedSteps decodes the output of appendMissedSteps. c.Outcomes must have been read already.
 func (c *Finish) readMissedSteps(r *reader) {
-	if len(r.b) == 0 {
+	if r.Len() == 0 {
 		return
 	}
 	for i := range c.Outcomes {
-		missed := nameList(r.bytes())
+		missed := nameList(r.Bytes())
 		names, ok := missed.decode()
 		if !ok {
-			r.fail()
+			r.Fail()
 		}
 		c.Outcomes[i].MissedSteps = names
 	}

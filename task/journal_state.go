@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"math"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // stepState is what a task remembers about its steps besides the journal. It holds what must
@@ -99,66 +101,66 @@ type stepState struct {
 var emptyStepState = new(stepState).append(nil)
 
 func (st *stepState) append(b []byte) []byte {
-	b = appendBytes(b, st.keyPrefix)
-	b = appendBytes(b, st.iterations)
-	b = appendBytes(b, st.replaced)
-	b = appendBytes(b, st.digests)
+	b = wire.AppendBytes(b, st.keyPrefix)
+	b = wire.AppendBytes(b, st.iterations)
+	b = wire.AppendBytes(b, st.replaced)
+	b = wire.AppendBytes(b, st.digests)
 	b = st.cancel.append(b)
-	b = appendUint(b, uint64(st.attemptBaseline))
-	b = appendBool(b, st.childFailureUndone)
-	b = appendBool(b, st.mayRepeatEntries)
-	b = appendUint(b, uint64(st.messagesAtStart))
-	b = appendUint(b, uint64(st.lastMessageAtStart))
-	b = appendBool(b, st.shielded)
-	b = appendBool(b, st.compensated)
+	b = wire.AppendUint(b, uint64(st.attemptBaseline))
+	b = wire.AppendBool(b, st.childFailureUndone)
+	b = wire.AppendBool(b, st.mayRepeatEntries)
+	b = wire.AppendUint(b, uint64(st.messagesAtStart))
+	b = wire.AppendUint(b, uint64(st.lastMessageAtStart))
+	b = wire.AppendBool(b, st.shielded)
+	b = wire.AppendBool(b, st.compensated)
 
 	// The remaining fields have no tags, so each is written if it or a later one is set.
 	withMissed := len(st.missed) > 0 || st.onlyRepeatedSaves
 	withUsedSteps := st.usedSteps || withMissed
 	if st.tokenAtCancel != 0 || len(st.keptKey) > 0 || withUsedSteps {
-		b = appendUint(b, st.tokenAtCancel)
-		b = appendBytes(b, st.keptKey)
+		b = wire.AppendUint(b, st.tokenAtCancel)
+		b = wire.AppendBytes(b, st.keptKey)
 	}
 	if withUsedSteps {
-		b = appendBool(b, st.usedSteps)
+		b = wire.AppendBool(b, st.usedSteps)
 	}
 	if withMissed {
-		b = appendBytes(b, st.missed)
+		b = wire.AppendBytes(b, st.missed)
 	}
 	if st.onlyRepeatedSaves {
-		b = appendBool(b, true)
+		b = wire.AppendBool(b, true)
 	}
 	return b
 }
 
 func (r *reader) stepState() stepState {
 	steps := stepState{
-		keyPrefix:          r.string(),
-		iterations:         r.bytes(),
-		replaced:           r.bytes(),
-		digests:            r.bytes(),
+		keyPrefix:          r.String(),
+		iterations:         r.Bytes(),
+		replaced:           r.Bytes(),
+		digests:            r.Bytes(),
 		cancel:             r.cancellation(),
-		attemptBaseline:    r.uint16(),
-		childFailureUndone: r.bool(),
-		mayRepeatEntries:   r.bool(),
-		messagesAtStart:    r.uint32(),
-		lastMessageAtStart: r.uint32(),
-		shielded:           r.bool(),
-		compensated:        r.bool(),
+		attemptBaseline:    r.Uint16(),
+		childFailureUndone: r.Bool(),
+		mayRepeatEntries:   r.Bool(),
+		messagesAtStart:    r.Uint32(),
+		lastMessageAtStart: r.Uint32(),
+		shielded:           r.Bool(),
+		compensated:        r.Bool(),
 	}
 
-	if len(r.b) > 0 {
-		steps.tokenAtCancel = r.uint()
-		steps.keptKey = r.bytes()
+	if r.Len() > 0 {
+		steps.tokenAtCancel = r.Uint()
+		steps.keptKey = r.Bytes()
 	}
-	if len(r.b) > 0 {
-		steps.usedSteps = r.bool()
+	if r.Len() > 0 {
+		steps.usedSteps = r.Bool()
 	}
-	if len(r.b) > 0 {
-		steps.missed = r.bytes()
+	if r.Len() > 0 {
+		steps.missed = r.Bytes()
 	}
-	if len(r.b) > 0 {
-		steps.onlyRepeatedSaves = r.bool()
+	if r.Len() > 0 {
+		steps.onlyRepeatedSaves = r.Bool()
 	}
 	return steps
 }
@@ -170,7 +172,7 @@ func decodeStepState(b []byte) stepState {
 	if len(b) == 0 {
 		return stepState{}
 	}
-	r := reader{b: b}
+	r := newReader(b)
 	return r.stepState()
 }
 
@@ -180,11 +182,11 @@ func validStepState(b []byte) bool {
 		return true
 	}
 
-	r := reader{b: b}
+	r := newReader(b)
 	steps := r.stepState()
 	_, namesValid := steps.missed.decode()
 	validKey := len(steps.keptKey) == 0 || len(steps.keptKey) == len(uniqueKey{})
-	return r.done() == nil && namesValid && validKey &&
+	return r.Done() == nil && namesValid && validKey &&
 		steps.iterations.valid() &&
 		steps.replaced.valid() &&
 		len(steps.digests)%digestSize == 0
@@ -289,21 +291,21 @@ type Inheritance struct {
 }
 
 func (in *Inheritance) append(b []byte) []byte {
-	b = appendBytes(b, in.KeyPrefix)
-	b = appendBytes(b, newIterationTable(in.Iterations))
-	b = appendBytes(b, newDigestList(in.Digests))
-	b = appendBytes(b, newReplacedChildren(in.Replaced))
+	b = wire.AppendBytes(b, in.KeyPrefix)
+	b = wire.AppendBytes(b, newIterationTable(in.Iterations))
+	b = wire.AppendBytes(b, newDigestList(in.Digests))
+	b = wire.AppendBytes(b, newReplacedChildren(in.Replaced))
 	return in.Cancel.append(b)
 }
 
 func (in *Inheritance) read(r *reader) {
-	in.KeyPrefix = r.string()
-	iterations := iterationTable(r.bytes())
-	digests := digestList(r.bytes())
-	replaced := replacedChildren(r.bytes())
+	in.KeyPrefix = r.String()
+	iterations := iterationTable(r.Bytes())
+	digests := digestList(r.Bytes())
+	replaced := replacedChildren(r.Bytes())
 	in.Cancel = r.cancellation()
 	if !iterations.valid() || len(digests)%digestSize != 0 || !replaced.valid() {
-		r.fail()
+		r.Fail()
 		return
 	}
 

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // journalValueRecords is the row of KindJournalValue in recordKinds. Its check covers the journals too.
@@ -148,7 +150,7 @@ func (t *journalTable) evictDormant(m *Machine, id ID) {
 // record holds another value.
 func (e *JournalEntry) SetValue(record []byte) error {
 	if len(record) != 1+int(e.ValueLen) || record[0] != recordVersion || crc32.Checksum(record[1:], castagnoli) != e.sum {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	e.Value = slices.Clone(record[1:])
 	e.OnDisk = false
@@ -164,7 +166,7 @@ type loadedValue struct {
 
 func (l *Loader) value(key, record []byte) error {
 	if len(key) != len(uniqueKey{}) || len(record) < 2 || record[0] != recordVersion || readValueKey(key).stored() != uniqueKey(key) {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	l.values = append(l.values, loadedValue{key: readValueKey(key), length: uint32(len(record) - 1), sum: crc32.Checksum(record[1:], castagnoli)})
 	return nil
@@ -197,7 +199,7 @@ func (l *Loader) linkValues(slot slot, r *record) (changed bool, err error) {
 		return false, nil
 	}
 	if l.repair == nil {
-		return false, fmt.Errorf("%w: the value of journal entry %d is missing", errCorrupt, missing[0])
+		return false, fmt.Errorf("%w: the value of journal entry %d is missing", wire.ErrCorrupt, missing[0])
 	}
 	j := m.journalOf(r)
 	stopped := false
@@ -250,7 +252,7 @@ func (l *Loader) dropUnusedValues() error {
 		if v.used {
 			continue
 		}
-		err := fmt.Errorf("journal value %d of task %v has no entry: %w", v.key.number, v.key.task, errCorrupt)
+		err := fmt.Errorf("journal value %d of task %v has no entry: %w", v.key.number, v.key.task, wire.ErrCorrupt)
 		if l.repair == nil {
 			return err
 		}

@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // This file encodes the limits of single fair keys (key_limit.go), and the command that sets them:
 //
 //	SetKeyLimits  queue name | number of changes | change...
@@ -8,41 +10,41 @@ package task
 //
 // SetMaxRunning and SetRate are one byte each, 0 or 1. Rate.Per is a signed varint, in
 // microseconds, and the other numbers are unsigned varints. A string is preceded by its length
-// (wire.go).
+// (package wire).
 //
 // Released encodings never change; tail.go says where new fields go.
 
 func (l KeyLimits) append(b []byte) []byte {
-	b = appendUint(b, uint64(l.MaxRunning))
+	b = wire.AppendUint(b, uint64(l.MaxRunning))
 	return l.Rate.append(b)
 }
 
 func (r *reader) keyLimits() KeyLimits {
 	return KeyLimits{
-		MaxRunning: r.uint32(),
+		MaxRunning: r.Uint32(),
 		Rate:       r.rate(),
 	}
 }
 
 func (c *SetKeyLimits) encode(b []byte) []byte {
-	b = appendBytes(b, c.Queue)
-	b = appendUint(b, uint64(len(c.Keys)))
+	b = wire.AppendBytes(b, c.Queue)
+	b = wire.AppendUint(b, uint64(len(c.Keys)))
 	for _, change := range c.Keys {
-		b = appendBytes(b, change.Key)
-		b = appendBool(b, change.SetMaxRunning)
-		b = appendBool(b, change.SetRate)
+		b = wire.AppendBytes(b, change.Key)
+		b = wire.AppendBool(b, change.SetMaxRunning)
+		b = wire.AppendBool(b, change.SetRate)
 		b = change.Limits.append(b)
 	}
 	return b
 }
 
 func (c *SetKeyLimits) decode(r *reader) {
-	c.Queue = r.string()
-	for n := r.count(); n > 0 && !r.bad; n-- {
+	c.Queue = r.String()
+	for n := r.Count(); n > 0 && !r.Failed(); n-- {
 		c.Keys = append(c.Keys, KeyChange{
-			Key:           r.string(),
-			SetMaxRunning: r.bool(),
-			SetRate:       r.bool(),
+			Key:           r.String(),
+			SetMaxRunning: r.Bool(),
+			SetRate:       r.Bool(),
 			Limits:        r.keyLimits(),
 		})
 	}

@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // leaseUndo keeps what is needed to undo the leases of running tasks, for OutcomeUnstarted.
 //
 // Invariants:
@@ -29,11 +31,11 @@ const (
 )
 
 func (p beforeLease) append(b []byte) []byte {
-	b = appendUint(b, p.token)
-	b = appendInt(b, p.started)
-	b = appendInt(b, p.expires)
+	b = wire.AppendUint(b, p.token)
+	b = wire.AppendInt(b, p.started)
+	b = wire.AppendInt(b, p.expires)
 	b = append(b, byte(p.basis))
-	b = appendBool(b, p.holds)
+	b = wire.AppendBool(b, p.holds)
 
 	var flags byte
 	if p.reserved {
@@ -43,26 +45,26 @@ func (p beforeLease) append(b []byte) []byte {
 		return append(b, flags)
 	}
 	b = append(b, flags|beforeHasPlace)
-	b = appendInt(b, p.place.turn)
-	return appendUint(b, uint64(p.place.used))
+	b = wire.AppendInt(b, p.place.turn)
+	return wire.AppendUint(b, uint64(p.place.used))
 }
 
 func (p *beforeLease) read(r *reader) {
-	p.token = r.uint()
-	p.started = r.int()
-	p.expires = r.int()
-	p.basis = runBasis(r.byteMax(byte(basisBackoff)))
-	p.holds = r.bool()
+	p.token = r.Uint()
+	p.started = r.Int()
+	p.expires = r.Int()
+	p.basis = runBasis(r.ByteMax(byte(basisBackoff)))
+	p.holds = r.Bool()
 
-	flags := r.byteMax(beforeReserved | beforeHasPlace)
+	flags := r.ByteMax(beforeReserved | beforeHasPlace)
 	p.reserved = flags&beforeReserved != 0
 	if flags&beforeHasPlace == 0 {
 		return
 	}
-	p.place.turn = r.int()
-	p.place.used = r.uint16()
+	p.place.turn = r.Int()
+	p.place.used = r.Uint16()
 	if p.place == (roundPlace{}) {
-		r.fail()
+		r.Fail()
 	}
 }
 

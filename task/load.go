@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A Loader receives the contents of a state file in three steps: Record for each record other than
@@ -76,10 +78,10 @@ func (l *Loader) Record(kind Kind, key, value []byte) error {
 // loadRecord passes a record to the load function of its kind. Live tasks must go through Task.
 func (l *Loader) loadRecord(kind Kind, key, value []byte) error {
 	if kind == liveTasks || kind >= kindEnd {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	if !recordKinds[kind].keyed && len(key) != 8 { // the key must be a 64-bit number
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	return recordKinds[kind].load(l, key, value)
 }
@@ -175,14 +177,14 @@ func (l *Loader) checkTask(loaded *LoadedTask) error {
 	m := l.m
 	stored := &loaded.stored
 	if loaded.ID <= l.lastTaskID || loaded.ID >= m.nextID {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	if int(stored.payloadLen) != loaded.PayloadLen {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	queueWasCreated := stored.queue != 0 && int(stored.queue) < len(m.queues)
 	if !queueWasCreated || m.queues[stored.queue] == m.tombstone {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	// A task's origin is the queue from which it was moved as a dead letter. That queue may have been
@@ -190,7 +192,7 @@ func (l *Loader) checkTask(loaded *LoadedTask) error {
 	anyQueueDeleted := m.tombstoneHash != 0
 	_, originExists := m.queueNames[stored.origin]
 	if stored.origin != "" && !originExists && !anyQueueDeleted {
-		return fmt.Errorf("%w: its origin queue does not exist", errCorrupt)
+		return fmt.Errorf("%w: its origin queue does not exist", wire.ErrCorrupt)
 	}
 	return nil
 }
@@ -225,7 +227,7 @@ func (l *Loader) linkCold(
 	m.setDispatchKeys(rec, m.dispatchKeysOf(cold))
 	m.addParentRefs(rec, cold.parents)
 	if max(cold.rank, cold.blockedRank) >= m.nextID {
-		return false, errCorrupt
+		return false, wire.ErrCorrupt
 	}
 
 	// Count the task in its workflow. If the workflow is missing or does not include the task, a
@@ -233,7 +235,7 @@ func (l *Loader) linkCold(
 	enrolled := m.workflows.enroll(rec, cold)
 	if !enrolled {
 		if l.repair == nil {
-			return false, errCorrupt
+			return false, wire.ErrCorrupt
 		}
 		l.repair.note("task %v was in workflow %v, which is lost", rec.id, cold.workflow)
 		cold.workflow = 0
@@ -247,7 +249,7 @@ func (l *Loader) linkCold(
 	// record that has the batch elsewhere is corrupt.
 	if cold.batch != 0 {
 		if stored.cold[0] != coldBatch {
-			return false, errCorrupt
+			return false, wire.ErrCorrupt
 		}
 		rec.flags |= flagBatch
 	}
@@ -265,7 +267,7 @@ func (l *Loader) linkCold(
 	knownStreak := m.loadStreakRef(cold.streak)
 	if !knownStreak {
 		if l.repair == nil {
-			return false, errCorrupt
+			return false, wire.ErrCorrupt
 		}
 		current := m.coldOf(rec) // linkValues may have changed the journal
 		current.streak = streakRef{}
@@ -292,7 +294,7 @@ func (l *Loader) indexByState(slot slot, rec *record, stored *storedTask) error 
 	if rec.hasFlag(flagHoldsSingleton) {
 		singleton := m.singletonFor(m.queueOf(rec), m.keysOf(rec).singleton)
 		if singleton == nil || singleton.holder != 0 {
-			return fmt.Errorf("%w: another task holds its singleton key", errCorrupt)
+			return fmt.Errorf("%w: another task holds its singleton key", wire.ErrCorrupt)
 		}
 		singleton.holder = rec.id
 	}
@@ -304,7 +306,7 @@ func (l *Loader) indexByState(slot slot, rec *record, stored *storedTask) error 
 	case Running:
 		owner, ok := m.sessions.byID[stored.session]
 		if !ok {
-			return fmt.Errorf("%w: running without a session", errCorrupt)
+			return fmt.Errorf("%w: running without a session", wire.ErrCorrupt)
 		}
 		rec.owner = owner
 		m.undo.remember(rec.id, stored.beforeLease)
@@ -328,7 +330,7 @@ func (l *Loader) Machine() (*Machine, error) {
 	m := l.m
 	hasQueuesOrTasks := len(m.queues) > 1 || m.tasks.Live() > 0 // no queue has the number 0
 	if !l.hasMeta && hasQueuesOrTasks {
-		return nil, fmt.Errorf("the counters record is missing: %w", errCorrupt)
+		return nil, fmt.Errorf("the counters record is missing: %w", wire.ErrCorrupt)
 	}
 
 	// Link the records that refer to each other. A repair corrects the links before they are checked.
@@ -398,12 +400,12 @@ func (l *Loader) checkReferences() error {
 	m := l.m
 	for _, number := range m.purges {
 		if int(number) >= len(m.queues) || number == 0 {
-			return fmt.Errorf("purge of an unknown queue: %w", errCorrupt)
+			return fmt.Errorf("purge of an unknown queue: %w", wire.ErrCorrupt)
 		}
 	}
 	if !m.checkParents() || !m.workflows.matchesLoadedTasks() {
 		return fmt.Errorf("parent outcomes or workflow counts do not match the tasks: %w",
-			errCorrupt)
+			wire.ErrCorrupt)
 	}
 	return nil
 }
@@ -414,7 +416,7 @@ func (l *Loader) checkDeadLetterQueues() error {
 		name := queue.settings.DeadLetterQueue
 		if name != "" && l.m.queueNames[name] == nil {
 			return fmt.Errorf("the dead letter queue of queue %s does not exist: %w",
-				queue.name, errCorrupt)
+				queue.name, wire.ErrCorrupt)
 		}
 	}
 	return nil

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A Loader rebuilds a machine from the records of a state file. For each record, it calls the load
@@ -29,7 +31,7 @@ func (l *Loader) queue(number uint64, value []byte) error {
 		l.queuesUpTo(number - 1)
 	}
 	if number != uint64(len(m.queues)) {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	queue, err := readQueue(uint32(number), value)
 	if err != nil {
@@ -38,7 +40,7 @@ func (l *Loader) queue(number uint64, value []byte) error {
 
 	if queue.name == "" { // a deleted queue
 		if !bytes.Equal(value, m.tombstone.append(nil)) {
-			return errCorrupt
+			return wire.ErrCorrupt
 		}
 		m.queues = append(m.queues, nil)
 		m.setTombstone(uint32(number))
@@ -89,7 +91,7 @@ func (l *Loader) request(key, value []byte) error {
 	requests := &l.m.requests
 	entry, err := readRequest(value)
 	if err != nil || storedID(key) != requests.firstUnsaved {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	requests.add(entry)
@@ -102,7 +104,7 @@ func (l *Loader) window(storedKey, value []byte) error {
 	m := l.m
 	entry, queue, note, err := readUnique(value)
 	if err != nil || len(storedKey) != len(uniqueKey{}) {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	key := uniqueKey(storedKey)

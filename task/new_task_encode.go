@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // This file encodes a NewTask, the description of a task that Enqueue and many other commands
 // carry. A task has dozens of options but usually sets few, so its encoding starts with a bit set
 // that says which of them are present:
@@ -91,41 +93,41 @@ func (t *NewTask) presence() uint64 {
 // append appends the encoding of t to b.
 func (t *NewTask) append(b []byte) []byte {
 	present := t.presence()
-	b = appendUint(b, present)
-	b = appendBytes(b, t.Queue)
-	b = appendBytes(b, t.Kind)
-	b = appendBytes(b, t.Payload)
+	b = wire.AppendUint(b, present)
+	b = wire.AppendBytes(b, t.Queue)
+	b = wire.AppendBytes(b, t.Kind)
+	b = wire.AppendBytes(b, t.Payload)
 	b = append(b, t.Priority)
 
 	// The options follow in the order of their bits. Ordered, outside and Scoped have only a bit.
 	if present&hasRunAt != 0 {
-		b = appendInt(b, t.RunAt)
-		b = appendInt(b, t.Delay)
+		b = wire.AppendInt(b, t.RunAt)
+		b = wire.AppendInt(b, t.Delay)
 	}
 	if present&hasLimits != 0 {
-		b = appendUint(b, uint64(t.MaxAttempts))
+		b = wire.AppendUint(b, uint64(t.MaxAttempts))
 		b = append(b, t.MaxWorkerDeaths)
 	}
 	if present&hasTimes != 0 {
-		b = appendInt(b, t.Timeout)
-		b = appendInt(b, t.TTL)
+		b = wire.AppendInt(b, t.Timeout)
+		b = wire.AppendInt(b, t.TTL)
 	}
 	if present&hasUnique != 0 {
-		b = appendBytes(b, t.UniqueKey)
+		b = wire.AppendBytes(b, t.UniqueKey)
 		b = append(b, byte(t.UniqueMode))
-		b = appendInt(b, t.UniqueWindow)
+		b = wire.AppendInt(b, t.UniqueWindow)
 		if t.UniqueMode == UniqueDebounce {
-			b = appendInt(b, t.MaxWait)
+			b = wire.AppendInt(b, t.MaxWait)
 		}
 	}
 	if present&hasFairKey != 0 {
-		b = appendBytes(b, t.FairKey)
+		b = wire.AppendBytes(b, t.FairKey)
 	}
 	if present&hasLabels != 0 {
 		b = appendLabels(b, t.Labels)
 	}
 	if present&hasTrace != 0 {
-		b = appendBytes(b, t.TraceContext)
+		b = wire.AppendBytes(b, t.TraceContext)
 	}
 	if present&hasBackoff != 0 {
 		b = appendBackoff(b, t.Backoff)
@@ -135,26 +137,26 @@ func (t *NewTask) append(b []byte) []byte {
 		b = appendIDs(b, t.ParentsDone)
 	}
 	if present&hasRetryOf != 0 {
-		b = appendUint(b, uint64(t.RetryOf))
+		b = wire.AppendUint(b, uint64(t.RetryOf))
 	}
 	if present&hasDispatch != 0 {
-		b = appendBytes(b, t.SingletonKey)
-		b = appendBytes(b, t.StickyKey)
+		b = wire.AppendBytes(b, t.SingletonKey)
+		b = wire.AppendBytes(b, t.StickyKey)
 		b = appendLabels(b, t.Require)
 	}
 	if present&hasGraph != 0 {
 		b = t.appendGraph(b)
 	}
 	if present&hasBatch != 0 {
-		b = appendUint(b, uint64(t.Batch))
+		b = wire.AppendUint(b, uint64(t.Batch))
 	}
 	if present&hasSteps != 0 {
-		b = appendUint(b, uint64(t.SpawnedBy))
+		b = wire.AppendUint(b, uint64(t.SpawnedBy))
 		b = appendEntries(b, t.Steps)
 	}
 	if present&hasAddedBy != 0 {
-		b = appendUint(b, uint64(t.AddedBy.ID))
-		b = appendUint(b, t.AddedBy.Token)
+		b = wire.AppendUint(b, uint64(t.AddedBy.ID))
+		b = wire.AppendUint(b, t.AddedBy.Token)
 	}
 	if present&hasStepRules != 0 {
 		b = t.appendStepRules(b)
@@ -163,7 +165,7 @@ func (t *NewTask) append(b []byte) []byte {
 		b = t.appendStepRepairs(b)
 	}
 	if present&hasCallback != 0 {
-		b = appendUint(b, uint64(t.callbackOf))
+		b = wire.AppendUint(b, uint64(t.callbackOf))
 		b = append(b, byte(t.callback))
 	}
 	if present&hasOnFailure != 0 {
@@ -173,10 +175,10 @@ func (t *NewTask) append(b []byte) []byte {
 		b = t.Failure.append(b)
 	}
 	if present&hasGiveUp != 0 {
-		b = appendInt(b, t.GiveUpAfter)
+		b = wire.AppendInt(b, t.GiveUpAfter)
 	}
 	if present&hasCost != 0 {
-		b = appendUint(b, uint64(t.Cost))
+		b = wire.AppendUint(b, uint64(t.Cost))
 	}
 	if present&hasValueTypes != 0 {
 		b = t.appendValueTypes(b)
@@ -187,40 +189,40 @@ func (t *NewTask) append(b []byte) []byte {
 // read decodes the output of append. t must be zero, because absent options are not cleared. The
 // payload and the strings alias the reader's input.
 func (t *NewTask) read(r *reader) {
-	present := r.uintMax(presenceEnd - 1)
-	t.Queue = r.string()
-	t.Kind = r.string()
-	t.Payload = r.bytes()
-	t.Priority = r.byteMax(priorities - 1)
+	present := r.UintMax(presenceEnd - 1)
+	t.Queue = r.String()
+	t.Kind = r.String()
+	t.Payload = r.Bytes()
+	t.Priority = r.ByteMax(priorities - 1)
 
 	if present&hasRunAt != 0 {
-		t.RunAt = r.int()
-		t.Delay = r.int()
+		t.RunAt = r.Int()
+		t.Delay = r.Int()
 	}
 	if present&hasLimits != 0 {
-		t.MaxAttempts = r.uint16()
-		t.MaxWorkerDeaths = r.byte()
+		t.MaxAttempts = r.Uint16()
+		t.MaxWorkerDeaths = r.Byte()
 	}
 	if present&hasTimes != 0 {
-		t.Timeout = r.int()
-		t.TTL = r.int()
+		t.Timeout = r.Int()
+		t.TTL = r.Int()
 	}
 	if present&hasUnique != 0 {
-		t.UniqueKey = r.string()
-		t.UniqueMode = UniqueMode(r.byteMax(byte(uniqueModeCount - 1)))
-		t.UniqueWindow = r.int()
+		t.UniqueKey = r.String()
+		t.UniqueMode = UniqueMode(r.ByteMax(byte(uniqueModeCount - 1)))
+		t.UniqueWindow = r.Int()
 		if t.UniqueMode == UniqueDebounce {
-			t.MaxWait = r.int()
+			t.MaxWait = r.Int()
 		}
 	}
 	if present&hasFairKey != 0 {
-		t.FairKey = r.string()
+		t.FairKey = r.String()
 	}
 	if present&hasLabels != 0 {
 		t.Labels = r.labels()
 	}
 	if present&hasTrace != 0 {
-		t.TraceContext = r.string()
+		t.TraceContext = r.String()
 	}
 	if present&hasBackoff != 0 {
 		t.Backoff = r.backoff()
@@ -230,27 +232,27 @@ func (t *NewTask) read(r *reader) {
 		t.ParentsDone = r.ids()
 	}
 	if present&hasRetryOf != 0 {
-		t.RetryOf = ID(r.uint())
+		t.RetryOf = ID(r.Uint())
 	}
 	if present&hasDispatch != 0 {
-		t.SingletonKey = r.string()
-		t.StickyKey = r.string()
+		t.SingletonKey = r.String()
+		t.StickyKey = r.String()
 		t.Require = r.labels()
 	}
 	if present&hasGraph != 0 {
 		t.readGraph(r)
 	}
 	if present&hasBatch != 0 {
-		t.Batch = ID(r.uint())
+		t.Batch = ID(r.Uint())
 	}
 	if present&hasSteps != 0 {
-		t.SpawnedBy = ID(r.uint())
+		t.SpawnedBy = ID(r.Uint())
 		t.Steps = r.entries()
 	}
 	if present&hasAddedBy != 0 {
 		t.AddedBy = LeaseRef{
-			ID:    ID(r.uint()),
-			Token: r.uint(),
+			ID:    ID(r.Uint()),
+			Token: r.Uint(),
 		}
 	}
 	if present&hasStepRules != 0 {
@@ -260,10 +262,10 @@ func (t *NewTask) read(r *reader) {
 		t.readStepRepairs(r)
 	}
 	if present&hasCallback != 0 {
-		t.callbackOf = ID(r.uint())
-		t.callback = CallbackKind(r.byteMax(byte(callbackKinds - 1)))
+		t.callbackOf = ID(r.Uint())
+		t.callback = CallbackKind(r.ByteMax(byte(callbackKinds - 1)))
 		if !t.repeatsCallback() { // presence would not have set the bit
-			r.fail()
+			r.Fail()
 		}
 	}
 	if present&hasOnFailure != 0 {
@@ -273,10 +275,10 @@ func (t *NewTask) read(r *reader) {
 		t.Failure = r.failedTask()
 	}
 	if present&hasGiveUp != 0 {
-		t.GiveUpAfter = r.int()
+		t.GiveUpAfter = r.Int()
 	}
 	if present&hasCost != 0 {
-		t.Cost = r.uint32()
+		t.Cost = r.Uint32()
 	}
 	if present&hasValueTypes != 0 {
 		t.readValueTypes(r)

@@ -1,6 +1,10 @@
 package task
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
+)
 
 // A journal records the durable steps of a task, one entry for each. This file encodes the journal
 // with which a rerun or imported task starts (NewTask.Steps) for the Raft log. JournalEntry
@@ -18,21 +22,21 @@ import "slices"
 
 // appendEntries encodes the initial journal of a NewTask.
 func appendEntries(b []byte, entries []JournalEntry) []byte {
-	b = appendUint(b, uint64(len(entries)))
+	b = wire.AppendUint(b, uint64(len(entries)))
 	for i := range entries {
 		e := &entries[i]
 		b = append(b, byte(e.Kind))
 		b = append(b, byte(e.State))
-		b = appendBytes(b, e.Name)
-		b = appendBytes(b, e.Value)
-		b = appendBool(b, e.Omitted)
-		b = appendInt(b, e.StartedAt)
-		b = appendInt(b, e.FinishedAt)
-		b = appendInt(b, e.Deadline)
-		b = appendUint(b, uint64(e.Child))
-		b = appendUint(b, e.Revision)
-		b = appendUint(b, uint64(e.Number))
-		b = appendUint(b, uint64(e.Position))
+		b = wire.AppendBytes(b, e.Name)
+		b = wire.AppendBytes(b, e.Value)
+		b = wire.AppendBool(b, e.Omitted)
+		b = wire.AppendInt(b, e.StartedAt)
+		b = wire.AppendInt(b, e.FinishedAt)
+		b = wire.AppendInt(b, e.Deadline)
+		b = wire.AppendUint(b, uint64(e.Child))
+		b = wire.AppendUint(b, e.Revision)
+		b = wire.AppendUint(b, uint64(e.Number))
+		b = wire.AppendUint(b, uint64(e.Position))
 	}
 	return b
 }
@@ -42,20 +46,20 @@ const minEntry = 12
 
 // entries decodes the output of appendEntries.
 func (r *reader) entries() (entries []JournalEntry) {
-	for range r.countOf(minEntry) {
+	for range r.CountOf(minEntry) {
 		entries = append(entries, JournalEntry{
-			Kind:       EntryKind(r.byteMax(byte(entryKindCount - 1))),
-			State:      EntryState(r.byteMax(byte(entryStateCount - 1))),
-			Name:       r.string(),
-			Value:      r.bytes(),
-			Omitted:    r.bool(),
-			StartedAt:  r.int(),
-			FinishedAt: r.int(),
-			Deadline:   r.int(),
-			Child:      ID(r.uint()),
-			Revision:   r.uint(),
-			Number:     r.uint32(),
-			Position:   r.uint32(),
+			Kind:       EntryKind(r.ByteMax(byte(entryKindCount - 1))),
+			State:      EntryState(r.ByteMax(byte(entryStateCount - 1))),
+			Name:       r.String(),
+			Value:      r.Bytes(),
+			Omitted:    r.Bool(),
+			StartedAt:  r.Int(),
+			FinishedAt: r.Int(),
+			Deadline:   r.Int(),
+			Child:      ID(r.Uint()),
+			Revision:   r.Uint(),
+			Number:     r.Uint32(),
+			Position:   r.Uint32(),
 		})
 	}
 	return entries
@@ -99,11 +103,11 @@ func (t *NewTask) appendStepRules(b []byte) []byte {
 		// LevelStepAttempts, so older versions read only the length.
 		lengthAndAttempt := uint64(e.DetailLen)
 		lengthAndAttempt |= uint64(e.Attempt) << 32
-		b = appendUint(b, lengthAndAttempt)
-		b = appendBytes(b, e.Mailbox)
-		b = appendNumbers(b, e.Candidates)
-		b = appendUint(b, e.Digest)
-		b = appendFlags(b,
+		b = wire.AppendUint(b, lengthAndAttempt)
+		b = wire.AppendBytes(b, e.Mailbox)
+		b = wire.AppendNumbers(b, e.Candidates)
+		b = wire.AppendUint(b, e.Digest)
+		b = wire.AppendFlags(b,
 			e.Provisional,
 			e.ByOperator,
 			e.Reopened,
@@ -115,7 +119,7 @@ func (t *NewTask) appendStepRules(b []byte) []byte {
 		)
 	}
 
-	b = appendBool(b, t.Inherits != nil)
+	b = wire.AppendBool(b, t.Inherits != nil)
 	if t.Inherits != nil {
 		b = t.Inherits.append(b)
 	}
@@ -126,13 +130,13 @@ func (t *NewTask) appendStepRules(b []byte) []byte {
 func (t *NewTask) readStepRules(r *reader) {
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		lengthAndAttempt := r.uint()
+		lengthAndAttempt := r.Uint()
 		e.DetailLen = uint32(lengthAndAttempt)
 		e.Attempt = uint32(lengthAndAttempt >> 32)
-		e.Mailbox = r.string()
-		e.Candidates = r.numbers()
-		e.Digest = r.uint()
-		r.flags(
+		e.Mailbox = r.String()
+		e.Candidates = r.Numbers()
+		e.Digest = r.Uint()
+		r.Flags(
 			&e.Provisional,
 			&e.ByOperator,
 			&e.Reopened,
@@ -144,7 +148,7 @@ func (t *NewTask) readStepRules(r *reader) {
 		)
 	}
 
-	if hasInherits := r.bool(); hasInherits {
+	if hasInherits := r.Bool(); hasInherits {
 		t.Inherits = new(Inheritance)
 		t.Inherits.read(r)
 	}
@@ -161,8 +165,8 @@ func (t *NewTask) usesStepRepairs() bool {
 func (t *NewTask) appendStepRepairs(b []byte) []byte {
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		b = appendFlags(b, e.PlainSleep, e.Supplied)
-		b = appendUint(b, e.SaveNumber)
+		b = wire.AppendFlags(b, e.PlainSleep, e.Supplied)
+		b = wire.AppendUint(b, e.SaveNumber)
 	}
 	return b
 }
@@ -171,8 +175,8 @@ func (t *NewTask) appendStepRepairs(b []byte) []byte {
 func (t *NewTask) readStepRepairs(r *reader) {
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		r.flags(&e.PlainSleep, &e.Supplied)
-		e.SaveNumber = r.uint()
+		r.Flags(&e.PlainSleep, &e.Supplied)
+		e.SaveNumber = r.Uint()
 	}
 }
 
@@ -184,7 +188,7 @@ func (t *NewTask) usesValueTypes() bool {
 // appendValueTypes encodes the field of a new task's entries that levelValueTypes adds.
 func (t *NewTask) appendValueTypes(b []byte) []byte {
 	for i := range t.Steps {
-		b = appendUint(b, uint64(t.Steps[i].TypesLen))
+		b = wire.AppendUint(b, uint64(t.Steps[i].TypesLen))
 	}
 	return b
 }
@@ -192,6 +196,6 @@ func (t *NewTask) appendValueTypes(b []byte) []byte {
 // readValueTypes decodes the output of appendValueTypes. t.Steps must have been read already.
 func (t *NewTask) readValueTypes(r *reader) {
 	for i := range t.Steps {
-		t.Steps[i].TypesLen = r.uint32()
+		t.Steps[i].TypesLen = r.Uint32()
 	}
 }

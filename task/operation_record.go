@@ -3,6 +3,8 @@ package task
 import (
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // operationRecords is the row of KindOperation in recordKinds.
@@ -40,18 +42,18 @@ const tagDependencyFailed = 1
 func (o *operation) appendTags(b []byte) []byte {
 	if o.KeepDependencies {
 		b = append(b, tagDependencyFailed)
-		b = appendUint(b, o.DependencyFailed)
+		b = wire.AppendUint(b, o.DependencyFailed)
 	}
 	return b
 }
 
 func (o *operation) readTag(tag byte, r *reader) {
 	if tag != tagDependencyFailed {
-		r.fail()
+		r.Fail()
 		return
 	}
 	o.KeepDependencies = true
-	o.DependencyFailed = r.uint()
+	o.DependencyFailed = r.Uint()
 }
 
 // append encodes an operation for the state file and the hash.
@@ -68,28 +70,28 @@ func (o *operation) append(b []byte) []byte {
 	b = o.OperationPlan.append(b)
 	b = o.Cursor.append(b)
 	for _, n := range o.totals() {
-		b = appendUint(b, *n)
+		b = wire.AppendUint(b, *n)
 	}
 
 	b = appendIDs(b, o.Canary)
 	for _, n := range o.CanarySetbacks {
-		b = appendUint(b, uint64(n))
+		b = wire.AppendUint(b, uint64(n))
 	}
-	b = appendUint(b, uint64(o.CanaryTasks))
-	b = appendUint(b, uint64(o.CanaryFailed))
+	b = wire.AppendUint(b, uint64(o.CanaryTasks))
+	b = wire.AppendUint(b, uint64(o.CanaryFailed))
 
-	b = appendUint(b, uint64(len(o.Errors)))
+	b = wire.AppendUint(b, uint64(len(o.Errors)))
 	for _, e := range o.Errors {
-		b = appendUint(b, uint64(e.ID))
+		b = wire.AppendUint(b, uint64(e.ID))
 		b = append(b, byte(e.Code))
 		b = append(b, byte(e.State))
 	}
 
-	b = appendBytes(b, o.Why)
-	b = appendInt(b, o.StartedAt)
-	b = appendInt(b, o.UpdatedAt)
-	b = appendInt(b, o.EndedAt)
-	b = appendInt(b, o.NextAt)
+	b = wire.AppendBytes(b, o.Why)
+	b = wire.AppendInt(b, o.StartedAt)
+	b = wire.AppendInt(b, o.UpdatedAt)
+	b = wire.AppendInt(b, o.EndedAt)
+	b = wire.AppendInt(b, o.NextAt)
 	return append(b, tags...)
 }
 
@@ -105,50 +107,50 @@ func (o *operation) hashNow(m *Machine) uint64 {
 
 // readOperation decodes the output of operation.append. The result does not alias b.
 func readOperation(id ID, b []byte) (*operation, error) {
-	r := reader{b: b}
-	version := r.byte()
+	r := newReader(b)
+	version := r.Byte()
 	if version != recordVersion && version != operationVersionTagged {
-		return nil, errCorrupt
+		return nil, wire.ErrCorrupt
 	}
 
 	op := &operation{Operation: Operation{ID: id}}
-	op.State = OperationState(r.byteMax(byte(operationStateCount - 1)))
-	op.Stage = r.byteMax(stageAll)
+	op.State = OperationState(r.ByteMax(byte(operationStateCount - 1)))
+	op.Stage = r.ByteMax(stageAll)
 	op.OperationPlan.read(&r)
 	op.OperationPlan = op.clone()
 	op.Cursor = r.operationCursor()
 	for _, n := range op.totals() {
-		*n = r.uint()
+		*n = r.Uint()
 	}
 
 	op.Canary = slices.Clone(r.ids())
 	for range op.Canary {
-		op.CanarySetbacks = append(op.CanarySetbacks, r.uint32())
+		op.CanarySetbacks = append(op.CanarySetbacks, r.Uint32())
 	}
-	op.CanaryTasks = r.uint32()
-	op.CanaryFailed = r.uint32()
+	op.CanaryTasks = r.Uint32()
+	op.CanaryFailed = r.Uint32()
 
-	for range r.uintMax(maxOperationErrors) {
+	for range r.UintMax(maxOperationErrors) {
 		op.Errors = append(op.Errors, OperationError{
-			ID:    ID(r.uint()),
-			Code:  Code(r.byteMax(byte(codeCount - 1))),
-			State: State(r.byteMax(byte(stateCount - 1))),
+			ID:    ID(r.Uint()),
+			Code:  Code(r.ByteMax(byte(codeCount - 1))),
+			State: State(r.ByteMax(byte(stateCount - 1))),
 		})
 	}
 
-	op.Why = strings.Clone(r.string())
-	op.StartedAt = r.int()
-	op.UpdatedAt = r.int()
-	op.EndedAt = r.int()
-	op.NextAt = r.int()
+	op.Why = strings.Clone(r.String())
+	op.StartedAt = r.Int()
+	op.UpdatedAt = r.Int()
+	op.EndedAt = r.Int()
+	op.NextAt = r.Int()
 	if version == operationVersionTagged {
 		r.tail(op)
 	}
 
-	if r.bad || op.check(SupportedLevel) != OK || op.Stage < stageOne {
-		return nil, errCorrupt
+	if r.Failed() || op.check(SupportedLevel) != OK || op.Stage < stageOne {
+		return nil, wire.ErrCorrupt
 	}
-	return op, r.done()
+	return op, r.Done()
 }
 
 // loadOperation loads the record of a bulk operation.
@@ -156,7 +158,7 @@ func (l *Loader) loadOperation(id uint64, value []byte) error {
 	m := l.m
 	op, err := readOperation(ID(id), value)
 	if err != nil || ID(id) >= m.nextID {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	m.operations.all[op.ID] = op

@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // This file has a queue's settings and their encoding.
@@ -209,14 +211,14 @@ func (s *QueueSettings) weightOf(key string) uint16 {
 
 // append encodes the settings that have fixed positions.
 func (s *QueueSettings) append(b []byte) []byte {
-	b = appendUint(b, uint64(s.MaxAttempts))
+	b = wire.AppendUint(b, uint64(s.MaxAttempts))
 	b = append(b, s.MaxWorkerDeaths)
-	b = appendInt(b, s.Timeout)
-	b = appendInt(b, s.TTL)
+	b = wire.AppendInt(b, s.Timeout)
+	b = wire.AppendInt(b, s.TTL)
 	b = appendBackoff(b, s.Backoff)
-	b = appendInt(b, s.RetentionAge)
-	b = appendUint(b, s.RetentionBytes)
-	return appendUint(b, s.RetentionTasks)
+	b = wire.AppendInt(b, s.RetentionAge)
+	b = wire.AppendUint(b, s.RetentionBytes)
+	return wire.AppendUint(b, s.RetentionTasks)
 }
 
 // isUnset reports whether all settings are the defaults. QueueSettings is not comparable, so it
@@ -232,14 +234,14 @@ func (s *QueueSettings) isUnset() bool {
 
 // read decodes the output of append.
 func (s *QueueSettings) read(r *reader) {
-	s.MaxAttempts = r.uint16()
-	s.MaxWorkerDeaths = r.byte()
-	s.Timeout = r.int()
-	s.TTL = r.int()
+	s.MaxAttempts = r.Uint16()
+	s.MaxWorkerDeaths = r.Byte()
+	s.Timeout = r.Int()
+	s.TTL = r.Int()
 	s.Backoff = r.backoff()
-	s.RetentionAge = r.int()
-	s.RetentionBytes = r.uint()
-	s.RetentionTasks = r.uint()
+	s.RetentionAge = r.Int()
+	s.RetentionBytes = r.Uint()
+	s.RetentionTasks = r.Uint()
 }
 
 // Tags of a queue's optional fields, which are omitted when zero. They are part of the on-disk
@@ -277,7 +279,7 @@ const (
 func (s *QueueSettings) appendTags(b []byte) []byte {
 	if s.MaxRunning != 0 {
 		b = append(b, tagMaxRunning)
-		b = appendUint(b, uint64(s.MaxRunning))
+		b = wire.AppendUint(b, uint64(s.MaxRunning))
 	}
 	if s.Rate != (Rate{}) {
 		b = append(b, tagRate)
@@ -285,7 +287,7 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 	}
 	if s.KeyMaxRunning != 0 {
 		b = append(b, tagKeyMaxRunning)
-		b = appendUint(b, uint64(s.KeyMaxRunning))
+		b = wire.AppendUint(b, uint64(s.KeyMaxRunning))
 	}
 	if s.KeyRate != (Rate{}) {
 		b = append(b, tagKeyRate)
@@ -294,37 +296,37 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 
 	if len(s.FairWeights) > 0 {
 		b = append(b, tagFairWeights)
-		b = appendUint(b, uint64(len(s.FairWeights)))
+		b = wire.AppendUint(b, uint64(len(s.FairWeights)))
 		for _, w := range s.FairWeights {
-			b = appendBytes(b, w.Key)
-			b = appendUint(b, uint64(w.Weight))
+			b = wire.AppendBytes(b, w.Key)
+			b = wire.AppendUint(b, uint64(w.Weight))
 		}
 	}
 	if s.PriorityAging != 0 {
 		b = append(b, tagPriorityAging)
-		b = appendInt(b, s.PriorityAging)
+		b = wire.AppendInt(b, s.PriorityAging)
 	}
 	if s.StickyWait != 0 {
 		b = append(b, tagStickyWait)
-		b = appendInt(b, s.StickyWait)
+		b = wire.AppendInt(b, s.StickyWait)
 	}
 
 	if s.MaxTasks != 0 {
 		b = append(b, tagMaxTasks)
-		b = appendUint(b, s.MaxTasks)
+		b = wire.AppendUint(b, s.MaxTasks)
 	}
 	if s.MaxBytes != 0 {
 		b = append(b, tagMaxBytes)
-		b = appendUint(b, s.MaxBytes)
+		b = wire.AppendUint(b, s.MaxBytes)
 	}
 
 	if s.DeadLetterQueue != "" {
 		b = append(b, tagDeadLetterQueue)
-		b = appendBytes(b, s.DeadLetterQueue)
+		b = wire.AppendBytes(b, s.DeadLetterQueue)
 	}
 	if s.DeadLetterRetention != 0 {
 		b = append(b, tagDeadLetterRetention)
-		b = appendInt(b, s.DeadLetterRetention)
+		b = wire.AppendInt(b, s.DeadLetterRetention)
 	}
 
 	if s.KeepStepValues {
@@ -346,35 +348,35 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 func (s *QueueSettings) readTag(tag byte, r *reader) {
 	switch tag {
 	case tagMaxRunning:
-		s.MaxRunning = r.uint32()
+		s.MaxRunning = r.Uint32()
 	case tagRate:
 		s.Rate = r.rate()
 	case tagKeyMaxRunning:
-		s.KeyMaxRunning = r.uint32()
+		s.KeyMaxRunning = r.Uint32()
 	case tagKeyRate:
 		s.KeyRate = r.rate()
 	case tagFairWeights:
-		s.FairWeights = make([]KeyWeight, r.count())
+		s.FairWeights = make([]KeyWeight, r.Count())
 		for i := range s.FairWeights {
 			s.FairWeights[i] = KeyWeight{
-				Key:    r.string(),
-				Weight: r.uint16(),
+				Key:    r.String(),
+				Weight: r.Uint16(),
 			}
 		}
 	case tagPriorityAging:
-		s.PriorityAging = r.int()
+		s.PriorityAging = r.Int()
 	case tagStickyWait:
-		s.StickyWait = r.int()
+		s.StickyWait = r.Int()
 	case tagMaxTasks:
-		s.MaxTasks = r.uint()
+		s.MaxTasks = r.Uint()
 	case tagMaxBytes:
-		s.MaxBytes = r.uint()
+		s.MaxBytes = r.Uint()
 	case tagDeadLetterQueue:
-		s.DeadLetterQueue = r.string()
+		s.DeadLetterQueue = r.String()
 	case tagDeadLetterRetention:
-		s.DeadLetterRetention = r.int()
+		s.DeadLetterRetention = r.Int()
 		if s.DeadLetterRetention <= 0 {
-			r.fail()
+			r.Fail()
 		}
 	case tagKeepStepValues:
 		s.KeepStepValues = true
@@ -383,27 +385,27 @@ func (s *QueueSettings) readTag(tag byte, r *reader) {
 	case tagBegunFirst:
 		s.BegunFirst = true
 	case tagBreaker:
-		s.Breaker = BreakerMode(r.byteMax(byte(BreakerKey)))
+		s.Breaker = BreakerMode(r.ByteMax(byte(BreakerKey)))
 		if s.Breaker == BreakerOff {
-			r.fail()
+			r.Fail()
 		}
 	default:
-		r.fail()
+		r.Fail()
 	}
 }
 
 // append encodes a rate, which reader.rate decodes.
 func (r Rate) append(b []byte) []byte {
-	b = appendUint(b, uint64(r.Tasks))
-	b = appendInt(b, r.Per)
-	return appendUint(b, uint64(r.Burst))
+	b = wire.AppendUint(b, uint64(r.Tasks))
+	b = wire.AppendInt(b, r.Per)
+	return wire.AppendUint(b, uint64(r.Burst))
 }
 
 func (r *reader) rate() Rate {
 	return Rate{
-		Tasks: r.uint32(),
-		Per:   r.int(),
-		Burst: r.uint32(),
+		Tasks: r.Uint32(),
+		Per:   r.Int(),
+		Burst: r.Uint32(),
 	}
 }
 

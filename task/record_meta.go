@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // The meta record holds the state that belongs to no other record, such as the feature level and the
 // counters. appendMeta (record.go) encodes the fields that have fixed positions. This file encodes
 // the optional fields after them, each as a tag byte followed by its value.
@@ -24,7 +26,7 @@ const (
 func (m *Machine) appendMetaTags(b []byte) []byte {
 	if at := m.requests.evictedUntil; at != 0 {
 		b = append(b, tagRequestsEvicted)
-		b = appendInt(b, at)
+		b = wire.AppendInt(b, at)
 	}
 	if m.journals.hasAbandoned() {
 		b = append(b, tagAbandoned)
@@ -33,35 +35,35 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 
 	if timeline := m.timeline; timeline.ID != 0 {
 		b = append(b, tagTimeline)
-		b = appendUint(b, timeline.ID)
-		b = appendUint(b, timeline.Parent)
-		b = appendUint(b, timeline.Index)
-		b = appendInt(b, timeline.Time)
+		b = wire.AppendUint(b, timeline.ID)
+		b = wire.AppendUint(b, timeline.Parent)
+		b = wire.AppendUint(b, timeline.Index)
+		b = wire.AppendInt(b, timeline.Time)
 	}
 
 	if m.jump != 0 {
 		b = append(b, tagJump)
-		b = appendInt(b, m.jump)
+		b = wire.AppendInt(b, m.jump)
 	}
 	if floor := m.timeRewind.floor; floor != 0 {
 		b = append(b, tagRewindFloor)
-		b = appendInt(b, floor)
+		b = wire.AppendInt(b, floor)
 	}
 
 	if m.firstID != 0 {
 		b = append(b, tagFirstID)
-		b = appendUint(b, uint64(m.firstID))
+		b = wire.AppendUint(b, uint64(m.firstID))
 	}
 	if mark := m.lastMark; mark.Mark != 0 {
 		b = append(b, tagLastMark)
-		b = appendUint(b, mark.Index)
-		b = appendUint(b, uint64(mark.Ordinal))
-		b = appendInt(b, mark.Mark)
+		b = wire.AppendUint(b, mark.Index)
+		b = wire.AppendUint(b, uint64(mark.Ordinal))
+		b = wire.AppendInt(b, mark.Mark)
 	}
 
 	if m.cutsAfter != 0 {
 		b = append(b, tagCutsAfter)
-		b = appendInt(b, m.cutsAfter)
+		b = wire.AppendInt(b, m.cutsAfter)
 	}
 	if m.expiry != (deadLetterExpiry{}) {
 		b = append(b, tagExpiry)
@@ -74,42 +76,42 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 
 	if m.isClusterSuspended() {
 		b = append(b, tagSuspension)
-		b = appendInt(b, m.suspension.Since)
-		b = appendBytes(b, m.suspension.Why)
+		b = wire.AppendInt(b, m.suspension.Since)
+		b = wire.AppendBytes(b, m.suspension.Why)
 	}
 	return b
 }
 
 // readMetaTags decodes the output of appendMetaTags.
 func (m *Machine) readMetaTags(r *reader) {
-	for len(r.b) > 0 {
-		switch r.byte() {
+	for r.Len() > 0 {
+		switch r.Byte() {
 		case tagTimeline:
 			m.timeline = Timeline{
-				ID:     r.uint(),
-				Parent: r.uint(),
-				Index:  r.uint(),
-				Time:   r.int(),
+				ID:     r.Uint(),
+				Parent: r.Uint(),
+				Index:  r.Uint(),
+				Time:   r.Int(),
 			}
 			if m.timeline.ID <= m.timeline.Parent {
-				r.fail()
+				r.Fail()
 			}
 		case tagRequestsEvicted:
-			m.requests.evictedUntil = r.int()
+			m.requests.evictedUntil = r.Int()
 		case tagJump:
-			m.jump = r.int()
+			m.jump = r.Int()
 		case tagRewindFloor:
-			m.timeRewind.floor = r.int()
+			m.timeRewind.floor = r.Int()
 		case tagFirstID:
-			m.firstID = ID(r.uint())
+			m.firstID = ID(r.Uint())
 		case tagLastMark:
 			m.lastMark = Position{
-				Index:   r.uint(),
-				Ordinal: uint32(r.uintMax(entryEnd)),
-				Mark:    r.int(),
+				Index:   r.Uint(),
+				Ordinal: uint32(r.UintMax(entryEnd)),
+				Mark:    r.Int(),
 			}
 		case tagCutsAfter:
-			m.cutsAfter = r.int()
+			m.cutsAfter = r.Int()
 		case tagExpiry:
 			m.expiry.read(r)
 		case tagTimeRewind:
@@ -117,15 +119,15 @@ func (m *Machine) readMetaTags(r *reader) {
 		case tagAbandoned:
 			m.journals.readAbandoned(r)
 		case tagSuspension:
-			since := r.int()
-			why := r.string()
+			since := r.Int()
+			why := r.String()
 			if since <= 0 {
-				r.fail()
+				r.Fail()
 				return
 			}
 			m.suspend(since, why)
 		default:
-			r.fail()
+			r.Fail()
 		}
 	}
 }

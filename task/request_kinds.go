@@ -1,6 +1,9 @@
 package task
 
-import "github.com/cespare/xxhash/v2"
+import (
+	"github.com/cespare/xxhash/v2"
+	"github.com/rowlock/rowlock/task/internal/wire"
+)
 
 // A request ID that was used for tasks of some kinds must not answer a request for others, which
 // would then never run. A request that creates tasks therefore carries a digest of their kinds,
@@ -45,13 +48,13 @@ func (k *KindDigest) appendTags(b []byte) []byte {
 		return b
 	}
 	b = append(b, tagKinds)
-	return appendUint(b, uint64(*k))
+	return wire.AppendUint(b, uint64(*k))
 }
 
 func (k *KindDigest) readTag(tag byte, r *reader) {
-	*k = KindDigest(r.uint())
+	*k = KindDigest(r.Uint())
 	if tag != tagKinds || *k == 0 {
-		r.fail()
+		r.Fail()
 	}
 }
 
@@ -59,7 +62,7 @@ func (k *KindDigest) readTag(tag byte, r *reader) {
 func (r *reader) kinds(version byte) (k KindDigest) {
 	r.tail(&k)
 	if version != k.recordVersion() {
-		r.fail()
+		r.Fail()
 	}
 	return k
 }

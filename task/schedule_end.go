@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // A schedule's policy can end it after a number of runs (MaxRuns) or of consecutive failed runs
 // (MaxFailures). This file counts both, as ticks fire and runs end (schedule_fire.go). An ended
 // schedule keeps its definition and its ledger, but has no more regular ticks. Resuming it, or
@@ -45,20 +47,20 @@ type scheduleProgress struct {
 }
 
 func (p *scheduleProgress) append(b []byte) []byte {
-	b = appendUint(b, uint64(p.runs))
-	b = appendUint(b, uint64(p.failures))
+	b = wire.AppendUint(b, uint64(p.runs))
+	b = wire.AppendUint(b, uint64(p.failures))
 	return append(b, byte(p.ended))
 }
 
 // read decodes the output of append. It is an optional part of a schedule's state, so the input may
 // have ended.
 func (p *scheduleProgress) read(r *reader) {
-	if len(r.b) == 0 {
+	if r.Len() == 0 {
 		return
 	}
-	p.runs = r.uint32()
-	p.failures = r.uint32()
-	p.ended = ScheduleEnd(r.byteMax(byte(scheduleEnds - 1)))
+	p.runs = r.Uint32()
+	p.failures = r.Uint32()
+	p.ended = ScheduleEnd(r.ByteMax(byte(scheduleEnds - 1)))
 }
 
 // countRun counts a tick that created its task toward MaxRuns.

@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // LedgerOutcome is the outcome of a tick.
 type LedgerOutcome uint8
 
@@ -110,39 +112,39 @@ func (e *LedgerEntry) append(b []byte) []byte {
 	kind |= byte(e.Group) << 6
 	b = append(b, kind)
 	b = append(b, byte(e.Code))
-	b = appendInt(b, e.Nominal/second)
-	b = appendUint(b, uint64(e.Task))
-	b = appendUint(b, uint64(e.Late/1000))
+	b = wire.AppendInt(b, e.Nominal/second)
+	b = wire.AppendUint(b, uint64(e.Task))
+	b = wire.AppendUint(b, uint64(e.Late/1000))
 	if e.Outcome == TickMissed {
-		b = appendUint(b, uint64(e.Missed))
-		b = appendInt(b, e.Last/second)
+		b = wire.AppendUint(b, uint64(e.Missed))
+		b = wire.AppendInt(b, e.Last/second)
 	}
 	return b
 }
 
 func (e *LedgerEntry) read(r *reader) {
-	kind := r.byte()
+	kind := r.Byte()
 	e.Outcome = LedgerOutcome(kind & 15)
 	e.Origin = TickOrigin(kind >> 4 & 3)
 	e.Group = GroupKind(kind >> 6)
 	if e.Outcome >= outcomesOfTicks || e.Origin >= originCount || e.Group >= groupKinds {
-		r.fail()
+		r.Fail()
 	}
-	e.Code = Code(r.byteMax(byte(codeCount - 1)))
+	e.Code = Code(r.ByteMax(byte(codeCount - 1)))
 	e.Nominal = r.seconds()
-	e.Task = ID(r.uint())
-	e.Late = Duration(r.uintMax(1<<50)) * 1000
+	e.Task = ID(r.Uint())
+	e.Late = Duration(r.UintMax(1<<50)) * 1000
 	if e.Outcome == TickMissed {
-		e.Missed = uint32(r.uintMax(1<<32 - 1))
+		e.Missed = uint32(r.UintMax(1<<32 - 1))
 		e.Last = r.seconds()
 	}
 }
 
 // seconds reads a time that was written in seconds.
 func (r *reader) seconds() Time {
-	v := r.int()
+	v := r.Int()
 	if v > maxSeconds || v < -maxSeconds {
-		r.fail()
+		r.Fail()
 		return 0
 	}
 	return v * second
@@ -153,14 +155,14 @@ const maxSeconds = (1<<63 - 1) / second
 
 // entries decodes a block.
 func (k *ledgerBlock) entries() ([]LedgerEntry, error) {
-	r := reader{b: k.b}
+	r := newReader(k.b)
 	var out []LedgerEntry
 	for i := range k.count {
 		e := LedgerEntry{Sequence: k.first + uint64(i)}
 		e.read(&r)
 		out = append(out, e)
 	}
-	return out, r.done()
+	return out, r.Done()
 }
 
 // recordTick appends an entry to the ledger and trims it.

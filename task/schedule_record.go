@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // This file encodes schedules (schedule.go) for the state file. A schedule has three kinds of
@@ -78,11 +80,11 @@ var ledgerRecords = recordKind{
 func (s *schedule) appendDefinition(b []byte) []byte {
 	isGroup := s.groupSize > 0
 	b = append(b, recordVersion)
-	b = appendBytes(b, s.name)
-	b = appendUint(b, s.revision)
+	b = wire.AppendBytes(b, s.name)
+	b = wire.AppendUint(b, s.revision)
 	b = appendTerms(b, &s.spec, &s.policy, isGroup)
-	b = appendInt(b, s.created)
-	b = appendInt(b, s.updated)
+	b = wire.AppendInt(b, s.created)
+	b = wire.AppendInt(b, s.updated)
 	return append(b, s.template...)
 }
 
@@ -112,12 +114,12 @@ func (s *schedule) appendTags(b []byte) []byte {
 // readTag implements tailed.
 func (s *schedule) readTag(tag byte, r *reader) {
 	if tag != tagAcknowledged {
-		r.fail()
+		r.Fail()
 		return
 	}
 	s.acknowledgedRuns = r.ids()
 	if len(s.acknowledgedRuns) == 0 { // appendTags would have omitted the tag
-		r.fail()
+		r.Fail()
 	}
 }
 
@@ -125,16 +127,16 @@ func (s *schedule) readTag(tag byte, r *reader) {
 func (s *schedule) appendState(b []byte) []byte {
 	if tail := s.appendTags(nil); len(tail) > 0 {
 		b = append(b, taggedScheduleState)
-		b = appendBytes(b, tail)
+		b = wire.AppendBytes(b, tail)
 	} else {
 		b = append(b, recordVersion)
 	}
 
 	b = s.appendPauseState(b)
-	b = appendInt(b, s.next)
-	b = appendInt(b, s.due)
+	b = wire.AppendInt(b, s.next)
+	b = wire.AppendInt(b, s.due)
 	b = s.queued.append(b)
-	b = appendUint(b, s.ledger.next)
+	b = wire.AppendUint(b, s.ledger.next)
 	b = appendIDs(b, s.live)
 
 	// The last parts are optional, so that the record of an earlier level keeps its bytes. A part is
@@ -179,7 +181,7 @@ func (s *schedule) appendPauseState(b []byte) []byte {
 
 // readPauseState decodes the output of appendPauseState.
 func (s *schedule) readPauseState(r *reader) {
-	flags := r.byteMax(scheduleIsPaused | scheduleHasGaps | scheduleHasNotes)
+	flags := r.ByteMax(scheduleIsPaused | scheduleHasGaps | scheduleHasNotes)
 	s.paused = flags&scheduleIsPaused != 0
 	if flags&scheduleHasGaps != 0 {
 		s.pauseGaps.read(r)
@@ -191,14 +193,14 @@ func (s *schedule) readPauseState(r *reader) {
 
 // append encodes a queued tick.
 func (o *occurrence) append(b []byte) []byte {
-	b = appendInt(b, o.nominal)
-	b = appendInt(b, o.due)
+	b = wire.AppendInt(b, o.nominal)
+	b = wire.AppendInt(b, o.due)
 	return appendWithOffset(b, uint64(o.origin), o.offset)
 }
 
 func (o *occurrence) read(r *reader) {
-	o.nominal = r.int()
-	o.due = r.int()
+	o.nominal = r.Int()
+	o.due = r.Int()
 	origin, offset := r.withOffset(uint64(originCount - 1))
 	o.origin = TickOrigin(origin)
 	o.offset = offset
@@ -207,7 +209,7 @@ func (o *occurrence) read(r *reader) {
 // append encodes the record of a block, which loadLedger reads.
 func (k *ledgerBlock) append(b []byte) []byte {
 	b = append(b, recordVersion)
-	b = appendUint(b, uint64(k.count))
+	b = wire.AppendUint(b, uint64(k.count))
 	return append(b, k.b...)
 }
 
@@ -282,21 +284,21 @@ func (s *schedule) hashNow(m *Machine) uint64 {
 
 // loadDefinition reads a schedule's definition from the state file, and adds the schedule.
 func (t *scheduleTable) loadDefinition(m *Machine, id ID, value []byte) error {
-	r := reader{b: value}
-	if version := r.byte(); version != recordVersion {
-		return errCorrupt
+	r := newReader(value)
+	if version := r.Byte(); version != recordVersion {
+		return wire.ErrCorrupt
 	}
 
 	// The schedule outlives value, so it needs copies of its strings and template.
 	loaded := &schedule{id: id}
-	loaded.name = strings.Clone(r.string())
-	loaded.revision = r.uint()
+	loaded.name = strings.Clone(r.String())
+	loaded.revision = r.Uint()
 	isGroup := readTerms(&r, &loaded.spec, &loaded.policy)
 	loaded.spec.Expression = strings.Clone(loaded.spec.Expression)
 	loaded.spec.TimeZone = strings.Clone(loaded.spec.TimeZone)
-	loaded.created = r.int()
-	loaded.updated = r.int()
-	loaded.template = slices.Clone(r.b)
+	loaded.created = r.Int()
+	loaded.updated = r.Int()
+	loaded.template = slices.Clone(r.Remaining())
 
 	// The template is kept in its encoding. Check it now, because a tick panics if it is malformed.
 	if isGroup {
@@ -304,19 +306,19 @@ func (t *scheduleTable) loadDefinition(m *Machine, id ID, value []byte) error {
 		group.read(&r)
 		loaded.groupSize = len(group.Tasks)
 		if !group.valid() {
-			return errCorrupt
+			return wire.ErrCorrupt
 		}
 	} else {
 		var task NewTask
 		task.read(&r)
 	}
-	if err := r.done(); err != nil {
+	if err := r.Done(); err != nil {
 		return err
 	}
 
 	_, nameTaken := t.byName[loaded.name]
 	if nameTaken || loaded.name == "" || id >= m.nextID {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	t.byName[loaded.name] = loaded
 	t.byID[id] = loaded
@@ -329,36 +331,36 @@ func (t *scheduleTable) loadDefinition(m *Machine, id ID, value []byte) error {
 func (t *scheduleTable) loadState(id ID, value []byte) error {
 	schedule, ok := t.byID[id]
 	if !ok {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
-	r := reader{b: value}
+	r := newReader(value)
 	if err := schedule.readVersionAndTail(&r); err != nil {
 		return err
 	}
 
 	schedule.readPauseState(&r)
-	next := r.int()
-	due := r.int()
+	next := r.Int()
+	due := r.Int()
 	schedule.queued.read(&r)
-	schedule.ledger.next = r.uint()
+	schedule.ledger.next = r.Uint()
 	schedule.live = r.ids()
 	schedule.progress.read(&r)
 	schedule.earlyTicks.read(&r)
 	var runs runLog
-	if len(r.b) > 0 {
+	if r.Len() > 0 {
 		runs.read(&r)
 	}
 
 	stopped := schedule.paused || schedule.progress.ended != NotEnded
 	switch {
-	case r.done() != nil:
-		return errCorrupt
+	case r.Done() != nil:
+		return wire.ErrCorrupt
 	case schedule.ledger.next == 0 || !slices.IsSorted(schedule.live):
-		return errCorrupt
+		return wire.ErrCorrupt
 	case stopped && next != 0:
-		return errCorrupt
+		return wire.ErrCorrupt
 	case !isNominalTime(next) || due < next:
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	schedule.runs = runs
@@ -369,19 +371,19 @@ func (t *scheduleTable) loadState(id ID, value []byte) error {
 
 // readVersionAndTail decodes the start of a schedule's state.
 func (s *schedule) readVersionAndTail(r *reader) error {
-	version := r.byte()
+	version := r.Byte()
 	if version == recordVersion {
 		return nil
 	}
 	if version != taggedScheduleState {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
 	// appendState uses this version only if the tail is not empty.
-	tailReader := reader{b: r.bytes()}
+	tailReader := newReader(r.Bytes())
 	tailReader.tail(s)
-	if tailReader.done() != nil || len(s.acknowledgedRuns) == 0 {
-		return errCorrupt
+	if tailReader.Done() != nil || len(s.acknowledgedRuns) == 0 {
+		return wire.ErrCorrupt
 	}
 	return nil
 }
@@ -390,29 +392,29 @@ func (s *schedule) readVersionAndTail(r *reader) error {
 // must be loaded already.
 func (t *scheduleTable) loadLedger(key, value []byte) error {
 	if len(key) != len(uniqueKey{}) {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	id, firstSequence := splitLedgerKey(uniqueKey(key))
 	schedule, ok := t.byID[id]
 	if !ok {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 
-	r := reader{b: value}
-	if version := r.byte(); version != recordVersion {
-		return errCorrupt
+	r := newReader(value)
+	if version := r.Byte(); version != recordVersion {
+		return wire.ErrCorrupt
 	}
 	block := ledgerBlock{first: firstSequence}
-	block.count = int(r.uintMax(ledgerBlockEntries))
-	block.b = slices.Clone(r.b)
-	if _, err := block.entries(); r.bad || err != nil || block.count == 0 {
-		return errCorrupt
+	block.count = int(r.UintMax(ledgerBlockEntries))
+	block.b = slices.Clone(r.Remaining())
+	if _, err := block.entries(); r.Failed() || err != nil || block.count == 0 {
+		return wire.ErrCorrupt
 	}
 
 	// Blocks are consecutive, and each covers the same number of sequences.
 	earlier := schedule.ledger.blocks
 	if len(earlier) > 0 && earlier[len(earlier)-1].first+ledgerBlockEntries != block.first {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	schedule.ledger.blocks = append(earlier, block)
 	t.ledgerBlocks++
@@ -424,11 +426,11 @@ func (t *scheduleTable) finishLoading(m *Machine) error {
 	for _, name := range sortedKeys(t.byName) {
 		schedule := t.byName[name]
 		if !schedule.ledger.agreesWithState() {
-			return fmt.Errorf("schedule %q: its records are inconsistent: %w", name, errCorrupt)
+			return fmt.Errorf("schedule %q: its records are inconsistent: %w", name, wire.ErrCorrupt)
 		}
 		for _, id := range schedule.live {
 			if !m.mayTrack(id) {
-				return fmt.Errorf("schedule %q: its task %v isn't live: %w", name, id, errCorrupt)
+				return fmt.Errorf("schedule %q: its task %v isn't live: %w", name, id, wire.ErrCorrupt)
 			}
 		}
 

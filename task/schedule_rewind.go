@@ -3,6 +3,8 @@ package task
 import (
 	"cmp"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A rewind corrects the stored times after the state time was set back (time_rewind.go). This file
@@ -33,27 +35,27 @@ func (ranges tickRanges) has(nominal Time) bool {
 }
 
 func (ranges tickRanges) append(b []byte) []byte {
-	b = appendUint(b, uint64(len(ranges)))
+	b = wire.AppendUint(b, uint64(len(ranges)))
 	for _, r := range ranges {
-		b = appendInt(b, r.first)
-		b = appendInt(b, r.last)
+		b = wire.AppendInt(b, r.first)
+		b = wire.AppendInt(b, r.last)
 	}
 	return b
 }
 
 // read decodes the output of append. The list is optional at the end of a record.
 func (ranges *tickRanges) read(r *reader) {
-	if len(r.b) == 0 {
+	if r.Len() == 0 {
 		return
 	}
-	for range r.uintMax(maxTickRanges) {
+	for range r.UintMax(maxTickRanges) {
 		*ranges = append(*ranges, tickRange{
-			first: r.int(),
-			last:  r.int(),
+			first: r.Int(),
+			last:  r.Int(),
 		})
 	}
-	if len(*ranges) == 0 && len(r.b) == 0 { // an empty list is written only if more follows
-		r.fail()
+	if len(*ranges) == 0 && r.Len() == 0 { // an empty list is written only if more follows
+		r.Fail()
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A run is the work that one tick of a schedule has created, and a schedule's health is derived
@@ -238,11 +240,11 @@ func (s *schedule) recordRecovery(m *Machine, rec *record, to State) {
 }
 
 func (l *runLog) append(b []byte) []byte {
-	b = appendUint(b, uint64(len(l.ended)))
+	b = wire.AppendUint(b, uint64(len(l.ended)))
 	for i := range l.ended {
 		b = l.ended[i].append(b)
 	}
-	b = appendBool(b, l.lastSuccess.ID != 0)
+	b = wire.AppendBool(b, l.lastSuccess.ID != 0)
 	if l.lastSuccess.ID != 0 {
 		b = l.lastSuccess.append(b)
 	}
@@ -250,15 +252,15 @@ func (l *runLog) append(b []byte) []byte {
 }
 
 func (l *runLog) read(r *reader) {
-	l.ended = make([]Run, r.uintMax(maxRecordedRuns))
+	l.ended = make([]Run, r.UintMax(maxRecordedRuns))
 	for i := range l.ended {
 		l.ended[i].read(r)
 	}
-	if r.bool() {
+	if r.Bool() {
 		l.lastSuccess.read(r)
 	}
 	if len(l.ended) == 0 || !l.isValid() {
-		r.fail()
+		r.Fail()
 	}
 }
 
@@ -278,27 +280,27 @@ func (l *runLog) isValid() bool {
 func (run *Run) append(b []byte) []byte {
 	b = append(b, byte(run.Group))
 	b = append(b, byte(run.State))
-	b = appendBool(b, run.Retried)
-	b = appendBool(b, run.Superseded)
-	b = appendUint(b, uint64(run.ID))
-	b = appendInt(b, run.Nominal)
-	b = appendInt(b, run.Created-run.Nominal)
-	return appendInt(b, run.Ended-run.Created)
+	b = wire.AppendBool(b, run.Retried)
+	b = wire.AppendBool(b, run.Superseded)
+	b = wire.AppendUint(b, uint64(run.ID))
+	b = wire.AppendInt(b, run.Nominal)
+	b = wire.AppendInt(b, run.Created-run.Nominal)
+	return wire.AppendInt(b, run.Ended-run.Created)
 }
 
 func (run *Run) read(r *reader) {
-	run.Group = GroupKind(r.byteMax(byte(groupKinds - 1)))
-	run.State = State(r.byte())
-	run.Retried = r.bool()
-	run.Superseded = r.bool()
-	run.ID = ID(r.uint())
-	run.Nominal = r.int()
-	run.Created = run.Nominal + r.int()
-	run.Ended = run.Created + r.int()
+	run.Group = GroupKind(r.ByteMax(byte(groupKinds - 1)))
+	run.State = State(r.Byte())
+	run.Retried = r.Bool()
+	run.Superseded = r.Bool()
+	run.ID = ID(r.Uint())
+	run.Nominal = r.Int()
+	run.Created = run.Nominal + r.Int()
+	run.Ended = run.Created + r.Int()
 
 	hasEnded := run.State == Completed || run.State == DeadLetter || run.State == Cancelled
 	if run.ID == 0 || !hasEnded {
-		r.fail()
+		r.Fail()
 	}
 }
 

@@ -28,12 +28,12 @@ func TestRunLogRoundTrip(t *testing.T) {
 		}
 		encoded := log.append(nil)
 		var got runLog
-		r := reader{b: encoded}
-		if got.read(&r); r.done() != nil || !reflect.DeepEqual(got, log) {
-			t.Fatalf("decoded %+v with error %v, want %+v", got, r.done(), log)
+		r := newReader(encoded)
+		if got.read(&r); r.Done() != nil || !reflect.DeepEqual(got, log) {
+			t.Fatalf("decoded %+v with error %v, want %+v", got, r.Done(), log)
 		}
-		r = reader{b: encoded[:random.IntN(len(encoded))]}
-		if new(runLog).read(&r); r.done() == nil {
+		r = newReader(encoded[:random.IntN(len(encoded))])
+		if new(runLog).read(&r); r.Done() == nil {
 			t.Fatalf("a truncated log of %d runs was accepted", len(log.ended))
 		}
 	}

@@ -93,7 +93,7 @@ func (v View) scheduleView(stored *schedule) Schedule {
 	if stored.groupSize > 0 {
 		view.Group = stored.group()
 	} else {
-		r := reader{b: stored.template}
+		r := newReader(stored.template)
 		view.Template.read(&r)
 	}
 	return view

@@ -94,10 +94,10 @@ func (t *Sight) FillLastError() {
 		return
 	}
 
-	r := reader{b: encoded}
+	r := newReader(encoded)
 	decoded := cold{labels: t.labels}
 	lastError, hasError := decoded.readLastError(&r)
-	if r.bad {
+	if r.Failed() {
 		panic("task: cold fields in memory don't decode")
 	}
 	if len(decoded.labels) > 0 {

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // A session is lost if it ends without its worker closing it: it expires, or an operator evicts it.
@@ -153,7 +155,7 @@ func (l *lostSessions) appendRecord(b []byte, sequence uint64) []byte {
 // load reads a record of the state file. Records arrive by ascending sequence.
 func (l *lostSessions) load(sequence uint64, value []byte) error {
 	if _, err := readLostSession(value); err != nil || sequence == 0 {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	l.add(lostRecord{sequence: sequence, value: bytes.Clone(value)})
 	return nil
@@ -162,55 +164,55 @@ func (l *lostSessions) load(sequence uint64, value []byte) error {
 // append encodes the record of a lost session, which readLostSession decodes.
 func (s *LostSession) append(b []byte) []byte {
 	b = append(b, recordVersion)
-	b = appendUint(b, s.ID)
-	b = appendBytes(b, s.Worker)
-	b = appendBytes(b, s.Pool)
+	b = wire.AppendUint(b, s.ID)
+	b = wire.AppendBytes(b, s.Worker)
+	b = wire.AppendBytes(b, s.Pool)
 
-	b = appendUint(b, uint64(len(s.Queues)))
+	b = wire.AppendUint(b, uint64(len(s.Queues)))
 	for _, served := range s.Queues {
-		b = appendBytes(b, served.Queue)
-		b = appendUint(b, uint64(served.Weight))
-		b = appendUint(b, uint64(served.MaxRunning))
+		b = wire.AppendBytes(b, served.Queue)
+		b = wire.AppendUint(b, uint64(served.Weight))
+		b = wire.AppendUint(b, uint64(served.MaxRunning))
 	}
-	b = appendUint(b, uint64(len(s.Kinds)))
+	b = wire.AppendUint(b, uint64(len(s.Kinds)))
 	for _, kind := range s.Kinds {
-		b = appendBytes(b, kind)
+		b = wire.AppendBytes(b, kind)
 	}
 	b = appendLabels(b, s.Labels)
 
-	b = appendUint(b, uint64(s.Running))
-	b = appendInt(b, s.OpenedAt)
-	b = appendInt(b, s.SeenAt)
-	b = appendInt(b, s.LostAt)
-	return appendBool(b, s.Evicted)
+	b = wire.AppendUint(b, uint64(s.Running))
+	b = wire.AppendInt(b, s.OpenedAt)
+	b = wire.AppendInt(b, s.SeenAt)
+	b = wire.AppendInt(b, s.LostAt)
+	return wire.AppendBool(b, s.Evicted)
 }
 
 // readLostSession decodes a record. The result aliases b.
 func readLostSession(b []byte) (s LostSession, err error) {
-	r := reader{b: b}
-	if r.byte() != recordVersion {
-		return s, errCorrupt
+	r := newReader(b)
+	if r.Byte() != recordVersion {
+		return s, wire.ErrCorrupt
 	}
-	s.ID = r.uint()
-	s.Worker = r.string()
-	s.Pool = r.string()
+	s.ID = r.Uint()
+	s.Worker = r.String()
+	s.Pool = r.String()
 
-	for range r.count() {
+	for range r.Count() {
 		s.Queues = append(s.Queues, QueueWeight{
-			Queue:      r.string(),
-			Weight:     r.uint16(),
-			MaxRunning: r.uint16(),
+			Queue:      r.String(),
+			Weight:     r.Uint16(),
+			MaxRunning: r.Uint16(),
 		})
 	}
-	for range r.count() {
-		s.Kinds = append(s.Kinds, r.string())
+	for range r.Count() {
+		s.Kinds = append(s.Kinds, r.String())
 	}
 	s.Labels = r.labels()
 
-	s.Running = r.uint32()
-	s.OpenedAt = r.int()
-	s.SeenAt = r.int()
-	s.LostAt = r.int()
-	s.Evicted = r.bool()
-	return s, r.done()
+	s.Running = r.Uint32()
+	s.OpenedAt = r.Int()
+	s.SeenAt = r.Int()
+	s.LostAt = r.Int()
+	s.Evicted = r.Bool()
+	return s, r.Done()
 }

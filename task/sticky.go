@@ -3,6 +3,8 @@ package task
 import (
 	"cmp"
 	"slices"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // maxSticky limits the sticky keys per session. The oldest are dropped first.
@@ -34,8 +36,8 @@ func (e stickyKey) hash(key uniqueKey) uint64 {
 
 func (e stickyKey) append(b []byte) []byte {
 	b = append(b, recordVersion)
-	b = appendUint(b, e.session)
-	return appendUint(b, e.token)
+	b = wire.AppendUint(b, e.session)
+	return wire.AppendUint(b, e.token)
 }
 
 // recordSticky records that a session has leased a task with a sticky key.
@@ -144,15 +146,15 @@ func (m *Machine) reservedFor(r *record) uint64 {
 
 // readSticky loads a sticky key from the state file.
 func (m *Machine) readSticky(key, b []byte) error {
-	r := reader{b: b}
-	version := r.byte()
+	r := newReader(b)
+	version := r.Byte()
 	e := stickyKey{
-		session: r.uint(),
-		token:   r.uint(),
+		session: r.Uint(),
+		token:   r.Uint(),
 	}
 	s, ok := m.sessions.get(e.session)
-	if r.done() != nil || version != recordVersion || len(key) != len(uniqueKey{}) || !ok {
-		return errCorrupt
+	if r.Done() != nil || version != recordVersion || len(key) != len(uniqueKey{}) || !ok {
+		return wire.ErrCorrupt
 	}
 	m.enterSticky(uniqueKey(key), e, s)
 	return nil

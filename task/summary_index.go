@@ -184,22 +184,22 @@ func (m *Machine) eachLabel(rec *record, fn func(l Label) bool) {
 	if rec.cold == 0 {
 		return
 	}
-	r := reader{b: m.coldBytes(rec)}
-	for len(r.b) > 0 {
-		switch r.byte() {
+	r := newReader(m.coldBytes(rec))
+	for r.Len() > 0 {
+		switch r.Byte() {
 		case coldBatch, coldCost:
-			r.uint()
+			r.Uint()
 		case coldOutside: // has no value
 		case coldGiveUp:
 			r.giveUp()
 		case coldUnique:
-			r.string()
-			r.int()
+			r.String()
+			r.Int()
 		case coldFairKey:
-			r.string()
+			r.String()
 		case coldLabels:
-			for range r.count() {
-				label := Label{Key: r.string(), Value: r.string()}
+			for range r.Count() {
+				label := Label{Key: r.String(), Value: r.String()}
 				if !fn(label) {
 					return
 				}

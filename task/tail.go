@@ -41,7 +41,7 @@ type tailed interface {
 // tail reads the rest of the input as the tail of t. A failure discards the remaining input, which
 // ends the loop. The caller learns of it from reader.done.
 func (r *reader) tail(t tailed) {
-	for len(r.b) > 0 {
-		t.readTag(r.byte(), r)
+	for r.Len() > 0 {
+		t.readTag(r.Byte(), r)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"testing"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
 // extended is an Enqueue with two more fields. An Enqueue ends with two untagged optional fields, which a tail must not be mistaken for.
@@ -16,10 +18,10 @@ type extended struct {
 
 func (c *extended) appendTags(b []byte) []byte {
 	if c.number != 0 {
-		b = appendUint(append(b, 1), c.number)
+		b = wire.AppendUint(append(b, 1), c.number)
 	}
 	if c.text != "" {
-		b = appendBytes(append(b, 2), c.text)
+		b = wire.AppendBytes(append(b, 2), c.text)
 	}
 	return b
 }
@@ -27,11 +29,11 @@ func (c *extended) appendTags(b []byte) []byte {
 func (c *extended) readTag(tag byte, r *reader) {
 	switch tag {
 	case 1:
-		c.number = r.uint()
+		c.number = r.Uint()
 	case 2:
-		c.text = r.string()
+		c.text = r.String()
 	default:
-		r.fail()
+		r.Fail()
 	}
 }
 

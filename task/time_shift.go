@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/wire"
+
 // shift corrects the times that were recorded while the state time was ahead of the real time. A
 // correction must never make a time earlier than it really was, or tasks would run early. The lead
 // grows only at a jump, so times since the latest jump were ahead by at least shift.by, and move
@@ -87,20 +89,20 @@ type historyCorrection struct {
 func (h *history) appendCorrections(b []byte) []byte {
 	for _, c := range h.corrections {
 		b = append(b, tagHistoryCorrection)
-		b = appendInt(b, c.by)
-		b = appendInt(b, c.floor)
-		b = appendUint(b, c.below)
+		b = wire.AppendInt(b, c.by)
+		b = wire.AppendInt(b, c.floor)
+		b = wire.AppendUint(b, c.below)
 	}
 	return b
 }
 
 func (h *history) readCorrection(r *reader) {
 	var c historyCorrection
-	c.by = r.int()
-	c.floor = r.int()
-	c.below = r.uint()
+	c.by = r.Int()
+	c.floor = r.Int()
+	c.below = r.Uint()
 	h.corrections = append(h.corrections, c)
 	if c.by <= 0 || c.below > h.next {
-		r.fail()
+		r.Fail()
 	}
 }

@@ -1,6 +1,10 @@
 package task
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/wire"
+)
 
 // workflowRecords is the row of KindWorkflow in recordKinds.
 var workflowRecords = recordKind{
@@ -29,17 +33,17 @@ func encodeWorkflow(m *Machine, b []byte, k recordKey) []byte {
 
 func (w *workflow) append(b []byte) []byte {
 	b = append(b, recordVersion)
-	b = appendBytes(b, w.name)
-	b = appendUint(b, uint64(w.members))
-	b = appendInt(b, w.created)
-	b = appendInt(b, w.ended)
+	b = wire.AppendBytes(b, w.name)
+	b = wire.AppendUint(b, uint64(w.members))
+	b = wire.AppendInt(b, w.created)
+	b = wire.AppendInt(b, w.ended)
 	for _, n := range w.totals() {
-		b = appendUint(b, *n)
+		b = wire.AppendUint(b, *n)
 	}
-	b = appendBool(b, w.cancelled)
-	b = appendUint(b, uint64(w.cursor))
+	b = wire.AppendBool(b, w.cancelled)
+	b = wire.AppendUint(b, uint64(w.cursor))
 	if len(w.queues)+len(w.compensated) > 0 {
-		b = appendNames(b, w.queues)
+		b = wire.AppendNames(b, w.queues)
 	}
 	if len(w.compensated) > 0 {
 		b = appendIDs(b, w.compensated)
@@ -60,34 +64,34 @@ func (w *workflow) hashNow(m *Machine) uint64 {
 
 // load loads a workflow from the state file.
 func (t *workflowTable) load(m *Machine, id ID, b []byte) error {
-	r := reader{b: b}
-	version := r.byte()
+	r := newReader(b)
+	version := r.Byte()
 	w := &workflow{
 		id:      id,
-		name:    strings.Clone(r.string()),
-		members: uint32(r.uintMax(MaxGraphTasks)),
-		created: r.int(),
-		ended:   r.int(),
+		name:    strings.Clone(r.String()),
+		members: uint32(r.UintMax(MaxGraphTasks)),
+		created: r.Int(),
+		ended:   r.Int(),
 	}
 	for _, n := range w.totals() {
-		*n = r.uintMax(MaxGraphTasks)
+		*n = r.UintMax(MaxGraphTasks)
 	}
-	w.cancelled = r.bool()
-	w.cursor = ID(r.uint())
-	if len(r.b) > 0 {
-		w.queues = cloneNames(r.names())
-		if len(w.queues) == 0 && len(r.b) == 0 {
-			r.fail()
+	w.cancelled = r.Bool()
+	w.cursor = ID(r.Uint())
+	if r.Len() > 0 {
+		w.queues = cloneNames(r.Names())
+		if len(w.queues) == 0 && r.Len() == 0 {
+			r.Fail()
 		}
 	}
-	if len(r.b) > 0 {
+	if r.Len() > 0 {
 		w.compensated = r.ids()
 		if len(w.compensated) == 0 {
-			r.fail()
+			r.Fail()
 		}
 	}
-	if r.done() != nil || version != recordVersion {
-		return errCorrupt
+	if r.Done() != nil || version != recordVersion {
+		return wire.ErrCorrupt
 	}
 
 	last := w.endID()
@@ -96,7 +100,7 @@ func (t *workflowTable) load(m *Machine, id ID, b []byte) error {
 	validEnd := (w.ended != 0) == (w.counts.live() == 0)
 	validCursor := w.cursor == 0 || (id < w.cursor && w.cursor <= last)
 	if !validIDs || !validCounts || !validEnd || !validCursor {
-		return errCorrupt
+		return wire.ErrCorrupt
 	}
 	t.add(w)
 	w.touch(m)
