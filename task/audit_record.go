@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -190,7 +191,7 @@ func (a *auditLog) hash(m *Machine) uint64 {
 	}
 	m.scratch = append(m.scratch[:0], a.lastHash[:]...)
 	m.scratch = wire.AppendUint(m.scratch, a.firstSequence)
-	return hashOf(uint64(KindAudit)<<56, m.scratch) + a.scopeHashSum
+	return statehash.Of(uint64(KindAudit)<<56, m.scratch) + a.scopeHashSum
 }
 
 func (c *Audited) encode(b []byte) []byte {

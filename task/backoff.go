@@ -3,6 +3,8 @@ package task
 import (
 	"cmp"
 	"math/bits"
+
+	"github.com/rowlock/rowlock/task/internal/statehash"
 )
 
 // This file computes how long a failed task waits before its next attempt. The policy is the task's
@@ -63,15 +65,6 @@ func Jitter(seed uint64, id ID, d Duration) Duration {
 		return d
 	}
 	half := d / 2
-	random := mix(seed ^ mix(uint64(id)))
+	random := statehash.Mix(seed ^ statehash.Mix(uint64(id)))
 	return half + Duration(random%uint64(d-half+1))
-}
-
-// mix is the finalizer of SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number
-// generators", 2014).
-func mix(x uint64) uint64 {
-	x += 0x9e3779b97f4a7c15
-	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
-	x = (x ^ x>>27) * 0x94d049bb133111eb
-	return x ^ x>>31
 }

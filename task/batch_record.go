@@ -3,6 +3,7 @@ package task
 import (
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -102,7 +103,7 @@ func (t *batchTable) load(m *Machine, id ID, value []byte) error {
 	}
 
 	t.add(loaded)
-	t.hashes.changed(loaded)
+	t.hashes.Changed(loaded)
 	loaded.armLoaded(m)
 	return nil
 }
@@ -269,10 +270,10 @@ func (b *batch) readLiveCallback(r *reader) {
 	}
 }
 
-// hashNow returns the batch's part of the state hash.
-func (b *batch) hashNow(m *Machine) uint64 {
+// HashNow returns the batch's part of the state hash.
+func (b *batch) HashNow(m *Machine) uint64 {
 	m.scratch = b.append(m.scratch[:0])
-	return hashOf(uint64(b.id), m.scratch)
+	return statehash.Of(uint64(b.id), m.scratch)
 }
 
 // encodeBatch encodes a batch, with its counts and callbacks.
@@ -305,7 +306,7 @@ func (l *Loader) repairBatches() {
 		batch.updateEnd(m)
 		batch.armIdle(m)
 		batch.armRemoval(m) // it may have been kept for the lost dead letters
-		m.batches.hashes.changed(batch)
+		m.batches.hashes.Changed(batch)
 		l.repair.markChanged(KindBatch, uint64(id))
 	}
 }

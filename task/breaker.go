@@ -6,6 +6,7 @@ import (
 
 	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/task/internal/container"
+	"github.com/rowlock/rowlock/task/internal/statehash"
 )
 
 // A circuit breaker keeps tasks from calling a service that is down. With QueueSettings.Breaker,
@@ -69,7 +70,7 @@ type breaker struct {
 
 	place  uint32    // position in breakerTable.due, from 1
 	stored uniqueKey // its key in the state file
-	hashPart
+	statehash.Part
 }
 
 func (b *breaker) isOpen() bool { return b.failures >= breakerThreshold }
@@ -265,7 +266,7 @@ func (t *breakerTable) count(m *Machine, breaker *breaker, sign int) {
 // touch marks a changed breaker for saving and rehashing, and updates its position in the heap.
 func (t *breakerTable) touch(m *Machine, breaker *breaker) {
 	m.dirty.markKey(KindBreaker, breaker.stored)
-	t.hashes.changed(breaker)
+	t.hashes.Changed(breaker)
 	t.due.Fix(byDueTime{}, int(breaker.place)-1)
 }
 
@@ -278,7 +279,7 @@ func (t *breakerTable) close(m *Machine, breaker *breaker) {
 	}
 
 	m.dirty.markKey(KindBreaker, breaker.stored)
-	t.hashes.drop(breaker)
+	t.hashes.Drop(breaker)
 	t.due.Remove(byDueTime{}, int(breaker.place)-1)
 	delete(t.byStored, breaker.stored)
 	queue.breakers.all.Remove(breaker.name)

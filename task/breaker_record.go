@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -64,10 +65,10 @@ func (b *breaker) append(out []byte) []byte {
 	return wire.AppendBytes(out, b.lastError)
 }
 
-// hashNow returns the breaker's part of the state hash.
-func (b *breaker) hashNow(m *Machine) uint64 {
+// HashNow returns the breaker's part of the state hash.
+func (b *breaker) HashNow(m *Machine) uint64 {
 	m.scratch = b.append(m.scratch[:0])
-	return hashOf(uint64(KindBreaker)<<56, m.scratch)
+	return statehash.Of(uint64(KindBreaker)<<56, m.scratch)
 }
 
 // appendRecord encodes the breaker with the given key. It returns nil if there is none.

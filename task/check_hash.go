@@ -1,6 +1,10 @@
 package task
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/rowlock/rowlock/task/internal/statehash"
+)
 
 // This part of Check (check.go) covers the cached parts of the state hash, which members compare to
 // verify that their states are equal.
@@ -16,7 +20,7 @@ func (c *checker) taskHashes() {
 			return
 		}
 		encoded = m.appendTask(encoded[:0], rec)
-		if hashOf(uint64(rec.id), encoded) != rec.hash {
+		if statehash.Of(uint64(rec.id), encoded) != rec.hash {
 			c.report("state hash", rec.id, "its cached hash is wrong")
 		}
 	})
@@ -27,17 +31,19 @@ func (c *checker) taskHashes() {
 }
 
 // checkHashes checks the cached hashes of all records of one kind, and their sum.
-func checkHashes[T hashed](c *checker, part string, hashes *hashSum, records iter.Seq[T]) {
+func checkHashes[T statehash.Record[*Machine]](
+	c *checker, part string, hashes *hashSum, records iter.Seq[T],
+) {
 	sum := uint64(0)
 	for record := range records {
-		cached := record.part()
-		sum += cached.hash
-		if !cached.stale && record.hashNow(c.m) != cached.hash {
+		cached, current := statehash.Cached(record)
+		sum += cached
+		if current && record.HashNow(c.m) != cached {
 			c.report("state hash", 0, "one of the %s has a wrong cached hash", part)
 		}
 	}
 
-	if sum != hashes.sum {
+	if sum != hashes.Cached() {
 		c.report("state hash", 0, "the sum of the hashes of the %s is wrong", part)
 	}
 }

@@ -125,7 +125,7 @@ func TestHashAheadBoundsHash(t *testing.T) {
 		}
 		apply(again)
 		apply(&Reschedule{ID: ID(made/2 + 2), Delay: second}) // changes a task that was already hashed
-		if tasks, keys := stale(), m.fairKeys.hashes.stale.Len(); tasks > maxStale+m.dirty.changedAgain.Len() || keys > maxStale {
+		if tasks, keys := stale(), m.fairKeys.hashes.Stale(); tasks > maxStale+m.dirty.changedAgain.Len() || keys > maxStale {
 			t.Fatalf("after %d tasks, %d of them and %d fair keys are left to hash at once", made, tasks, keys)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -158,7 +159,7 @@ func (m *Machine) rehashParent(id ID, parent *parent) {
 	m.parents.sum -= parent.hash
 	outcome := m.outcomeOf(id, parent)
 	m.scratch = outcome.append(m.scratch[:0])
-	parent.hash = hashOf(uint64(id), m.scratch)
+	parent.hash = statehash.Of(uint64(id), m.scratch)
 	m.parents.sum += parent.hash
 }
 

@@ -65,7 +65,7 @@ func (c *PutDocument) apply(m *Machine) Result {
 	stored.Revision = m.documents.touch(m, key, c.Space)
 
 	m.documents.bytes += growth
-	m.documents.hashes.changed(stored)
+	m.documents.hashes.Changed(stored)
 	m.dirty.bytes += stored.size()
 	m.quotas.documentChanged(m, c.Space, c.Name)
 	return Result{Items: []Item{{Other: stored.Revision}}}
@@ -93,7 +93,7 @@ func (c *DeleteDocument) apply(m *Machine) Result {
 	delete(m.documents.byKey, key)
 
 	m.documents.bytes -= stored.size()
-	m.documents.hashes.drop(stored)
+	m.documents.hashes.Drop(stored)
 	m.documents.touch(m, key, c.Space)
 	m.quotas.documentChanged(m, c.Space, c.Name)
 	return Result{Items: []Item{{Code: OK}}}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -35,10 +36,10 @@ func encodeDocument(m *Machine, b []byte, k recordKey) []byte {
 	return nil
 }
 
-// hashNow returns the document's part of the state hash.
-func (d *document) hashNow(m *Machine) uint64 {
+// HashNow returns the document's part of the state hash.
+func (d *document) HashNow(m *Machine) uint64 {
 	m.scratch = d.append(m.scratch[:0])
-	return hashOf(uint64(KindDocument)<<56, m.scratch)
+	return statehash.Of(uint64(KindDocument)<<56, m.scratch)
 }
 
 // load loads a document from the state file.
@@ -67,7 +68,7 @@ func (t *documentTable) load(key, value []byte) error {
 
 	t.add(wantKey, loaded)
 	t.bytes += loaded.size()
-	t.hashes.changed(loaded)
+	t.hashes.Changed(loaded)
 	return nil
 }
 

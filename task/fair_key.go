@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rowlock/rowlock/task/internal/container"
+	"github.com/rowlock/rowlock/task/internal/statehash"
 )
 
 // fairKey is the state of one fair key in a queue. The tasks without a key share one fairKey, to
@@ -40,7 +41,7 @@ type fairKey struct {
 	shares  []uint32
 	own     *KeyLimits // nil if it has none
 	stored  uniqueKey  // its key in the state file
-	hashPart
+	statehash.Part
 	prev, next uint32 // links in its list of queue.keysBySize, or 0
 }
 
@@ -179,7 +180,7 @@ func (m *Machine) dropFairKeyIfUnused(t *fairKey) {
 
 func (m *Machine) dropFairKey(t *fairKey) {
 	ts := &m.fairKeys
-	ts.hashes.drop(t)
+	ts.hashes.Drop(t)
 	delete(ts.byKey, t.at)
 	delete(ts.byStored, t.stored)
 	ts.unlink(m.queues[t.at.queue], t)
@@ -194,14 +195,14 @@ func (t *fairKey) isStored() bool {
 
 func (m *Machine) touchFairKey(t *fairKey) {
 	m.dirty.markKey(KindTenant, t.stored)
-	m.fairKeys.hashes.changed(t)
+	m.fairKeys.hashes.Changed(t)
 }
 
-func (t *fairKey) hashNow(*Machine) uint64 {
+func (t *fairKey) HashNow(*Machine) uint64 {
 	if !t.isStored() {
 		return 0
 	}
-	return hashOf(uint64(t.at.queue), t.append(nil))
+	return statehash.Of(uint64(t.at.queue), t.append(nil))
 }
 
 // addPending counts a new pending task of a key. It is called before the task is linked.

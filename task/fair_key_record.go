@@ -95,6 +95,6 @@ func (m *Machine) readFairKey(b []byte) error {
 		queue.clock.setWeight(key, key.weight)
 	}
 	queue.setOwnLimits(m, key, own)
-	m.fairKeys.hashes.changed(key)
+	m.fairKeys.hashes.Changed(key)
 	return nil
 }

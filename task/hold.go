@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rowlock/rowlock/task/internal/container"
+	"github.com/rowlock/rowlock/task/internal/statehash"
 )
 
 // A hold stops the leasing of a queue's tasks: all of them, those of one kind, or those of one
@@ -68,7 +69,7 @@ type hold struct {
 	queue  uint32    // the number of its queue
 	place  uint32    // position in holdTable.ending, from 1; 0 if it has no end
 	stored uniqueKey // its key in the state file
-	hashPart
+	statehash.Part
 }
 
 // holdTable has the holds of all queues. The machine reaches it through the row of KindHold in
@@ -168,7 +169,7 @@ func (t *holdTable) add(m *Machine, queue *queue, target HoldTarget) *hold {
 // that have an end time.
 func (t *holdTable) touch(m *Machine, hold *hold) {
 	m.dirty.markKey(KindHold, hold.stored)
-	t.hashes.changed(hold)
+	t.hashes.Changed(hold)
 
 	hasEnd := hold.Until != 0
 	inHeap := hold.place != 0
@@ -188,7 +189,7 @@ func (t *holdTable) end(m *Machine, hold *hold) {
 	queue := m.queues[hold.queue]
 	hold.Until = 0 // so that touch removes it from t.ending
 	t.touch(m, hold)
-	t.hashes.drop(hold)
+	t.hashes.Drop(hold)
 	delete(t.byStored, hold.stored)
 	queue.holds.Remove(hold.Target)
 	queue.countControl(m, -hold.footprint())

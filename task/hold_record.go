@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -126,11 +127,11 @@ func (h *hold) append(b []byte) []byte {
 	return wire.AppendUint(b, uint64(h.Task))
 }
 
-// hashNow returns the hold's part of the state hash. The kind, in the top byte of the seed, keeps
+// HashNow returns the hold's part of the state hash. The kind, in the top byte of the seed, keeps
 // it apart from other kinds of record with the same bytes.
-func (h *hold) hashNow(m *Machine) uint64 {
+func (h *hold) HashNow(m *Machine) uint64 {
 	m.scratch = h.append(m.scratch[:0])
-	return hashOf(uint64(KindHold)<<56, m.scratch)
+	return statehash.Of(uint64(KindHold)<<56, m.scratch)
 }
 
 // appendRecord encodes the hold with the given key. It returns nil if there is none.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -102,7 +103,7 @@ type LoadedTask struct {
 // the loading of other tasks.
 func (t *LoadedTask) Decode() {
 	t.stored, t.err = readTask(t.Record)
-	t.hash = hashOf(uint64(t.ID), t.Record)
+	t.hash = statehash.Of(uint64(t.ID), t.Record)
 }
 
 // Task loads one live task, on which Decode must have been called. Tasks must be passed by

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -100,9 +101,9 @@ func (o *operation) totals() []*uint64 {
 	return []*uint64{&o.Visited, &o.Matched, &o.Changed, &o.Skipped, &o.Failed}
 }
 
-func (o *operation) hashNow(m *Machine) uint64 {
+func (o *operation) HashNow(m *Machine) uint64 {
 	m.scratch = o.append(m.scratch[:0])
-	return hashOf(uint64(o.ID), m.scratch)
+	return statehash.Of(uint64(o.ID), m.scratch)
 }
 
 // readOperation decodes the output of operation.append. The result does not alias b.
@@ -163,7 +164,7 @@ func (l *Loader) loadOperation(id uint64, value []byte) error {
 
 	m.operations.all[op.ID] = op
 	m.operations.newest = op.ID
-	m.operations.hashes.changed(op)
+	m.operations.hashes.Changed(op)
 	if !op.State.Ended() {
 		m.operations.unfinished++
 		return nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -261,23 +262,23 @@ func (t *scheduleTable) appendLedger(b []byte, key uniqueKey) []byte {
 	return block.append(b)
 }
 
-// hashNow sums the hashes of the definition, the state and the ledger blocks. The definition's hash
+// HashNow sums the hashes of the definition, the state and the ledger blocks. The definition's hash
 // is cached.
-func (s *schedule) hashNow(m *Machine) uint64 {
+func (s *schedule) HashNow(m *Machine) uint64 {
 	seed := uint64(s.id)
 	if s.definitionHash == 0 {
 		m.scratch = s.appendDefinition(m.scratch[:0])
-		s.definitionHash = hashOf(seed, m.scratch)
+		s.definitionHash = statehash.Of(seed, m.scratch)
 	}
 	sum := s.definitionHash
 
 	m.scratch = s.appendState(m.scratch[:0])
-	sum += hashOf(seed, m.scratch)
+	sum += statehash.Of(seed, m.scratch)
 
 	for i := range s.ledger.blocks {
 		block := &s.ledger.blocks[i]
 		m.scratch = block.append(m.scratch[:0])
-		sum += hashOf(mix(seed)+block.first, m.scratch)
+		sum += statehash.Of(statehash.Mix(seed)+block.first, m.scratch)
 	}
 	return sum
 }
@@ -435,7 +436,7 @@ func (t *scheduleTable) finishLoading(m *Machine) error {
 		}
 
 		t.sorted = append(t.sorted, schedule)
-		t.hashes.changed(schedule)
+		t.hashes.Changed(schedule)
 		if schedule.canFireQueuedTick(m) {
 			t.wake(schedule.id)
 		}
@@ -472,7 +473,7 @@ func (l *Loader) repairSchedules() {
 		ledgerDropped := l.repairLedger(schedule)
 
 		if ledgerDropped || len(schedule.live) != runsBefore {
-			m.schedules.hashes.changed(schedule)
+			m.schedules.hashes.Changed(schedule)
 			l.repair.markChanged(KindScheduleState, uint64(schedule.id))
 		}
 	}

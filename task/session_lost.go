@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -99,7 +100,9 @@ func (r lostRecord) touch(m *Machine) {
 }
 
 // hash returns the record's part of the state hash.
-func (r lostRecord) hash() uint64 { return hashOf(uint64(KindLostSession)<<56|r.sequence, r.value) }
+func (r lostRecord) hash() uint64 {
+	return statehash.Of(uint64(KindLostSession)<<56|r.sequence, r.value)
+}
 
 // decode returns the session of a record that note has encoded, or load has verified.
 func (r lostRecord) decode() LostSession {

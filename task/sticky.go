@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -31,7 +32,7 @@ type stickyTable struct {
 }
 
 func (e stickyKey) hash(key uniqueKey) uint64 {
-	return hashOf(e.token, append(key[:], e.append(nil)...))
+	return statehash.Of(e.token, append(key[:], e.append(nil)...))
 }
 
 func (e stickyKey) append(b []byte) []byte {

@@ -3,6 +3,7 @@ package task
 import (
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -57,9 +58,9 @@ func (w *workflow) totals() []*uint64 {
 	return []*uint64{&c.Waiting, &c.Running, &c.Completed, &c.Cancelled, &c.DeadLetter, &c.Deleted}
 }
 
-func (w *workflow) hashNow(m *Machine) uint64 {
+func (w *workflow) HashNow(m *Machine) uint64 {
 	m.scratch = w.append(m.scratch[:0])
-	return hashOf(uint64(w.id), m.scratch)
+	return statehash.Of(uint64(w.id), m.scratch)
 }
 
 // load loads a workflow from the state file.
@@ -156,7 +157,7 @@ func (l *Loader) repairWorkflows() {
 			workflow.ended = m.now
 			workflow.armRemoval(m)
 		}
-		m.workflows.hashes.changed(workflow)
+		m.workflows.hashes.Changed(workflow)
 		l.repair.markChanged(KindWorkflow, uint64(id))
 	}
 }
