@@ -130,7 +130,7 @@ func (m *Machine) isObsolete(a alarm) bool {
 	case alarmBatch, alarmBatchIdle, alarmCallback:
 		return m.batches.get(ID(a.id)) == nil
 	case alarmCancel:
-		return m.index.get(ID(a.id)) == 0
+		return m.index.Get(ID(a.id)) == 0
 	}
 	return false
 }

@@ -145,7 +145,7 @@ func (m *Machine) applyToTasks(ids []ID, gone State, fn func(slot, *record) Code
 	items := make([]Item, len(ids))
 	for i, id := range ids {
 		items[i].ID = id
-		slot := m.index.get(id)
+		slot := m.index.Get(id)
 		if slot == 0 {
 			items[i].Code = NotLive
 			continue
@@ -154,7 +154,7 @@ func (m *Machine) applyToTasks(ids []ID, gone State, fn func(slot, *record) Code
 
 		// Look the task up again, because fn may have freed its slot.
 		items[i].State = gone
-		if slot := m.index.get(id); slot != 0 {
+		if slot := m.index.Get(id); slot != 0 {
 			items[i].State = m.tasks.At(slot).state
 		}
 	}

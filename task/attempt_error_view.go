@@ -16,7 +16,7 @@ type Cuttable struct {
 // to list. It returns the value of after with which to continue, or 0 at the end.
 func (v View) ScanCuttable(list []Cuttable, after ID, limit int) (_ []Cuttable, next ID) {
 	var fields cold // reused, so that the scan does not allocate for each task
-	complete := v.m.index.between(after, 0, false /* backwards */, func(id ID, slot slot) bool {
+	complete := v.m.index.Between(after, 0, false /* backwards */, func(id ID, slot slot) bool {
 		if rec := v.m.tasks.At(slot); rec.hasFlag(flagErrors) {
 			v.m.readCold(rec, &fields)
 			if bytes := v.m.cuttableBytes(fields.errors); bytes > 0 {

@@ -214,7 +214,7 @@ func (c *checker) liveCallbacks(id ID, batch *batch) {
 		if !callback.live {
 			continue
 		}
-		exists := c.m.index.get(callback.task) != 0
+		exists := c.m.index.Get(callback.task) != 0
 		if !exists || !slices.Contains(c.m.batches.byCallback[callback.task], id) {
 			c.report("batches", id, "it will not learn when its %s task finishes", CallbackKind(i))
 		}

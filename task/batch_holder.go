@@ -58,7 +58,7 @@ func (t *batchTable) countFormerHolder(m *Machine, key uniqueKey, task *NewTask,
 
 	batch := t.byID[task.Batch]
 	switch {
-	case m.index.get(resp.ID) != 0: // such as a dead letter, which joins the batch
+	case m.index.Get(resp.ID) != 0: // such as a dead letter, which joins the batch
 	case note.incomplete:
 		batch.count(m, resp.ID, None, Cancelled)
 	default:

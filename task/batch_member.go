@@ -39,7 +39,7 @@ func (t *batchTable) admit(m *Machine, task *NewTask) Code {
 // joined fewer than maxJoined batches. It also returns true if there is no live holder, or if mode
 // would not return the holder in place of the new task.
 func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
-	slot := m.index.get(m.unique[key].holder)
+	slot := m.index.Get(m.unique[key].holder)
 	returnsHolder := mode == UniqueReturn || mode == UniqueDebounce
 	if slot == 0 || !returnsHolder {
 		return true
@@ -55,7 +55,7 @@ func (t *batchTable) join(m *Machine, batch ID, resp Item) Item {
 	if batch == 0 || resp.Code != Existing || m.level < levelDuplicateJoinsBatch {
 		return resp
 	}
-	slot := m.index.get(resp.ID)
+	slot := m.index.Get(resp.ID)
 	if slot == 0 {
 		return resp
 	}
@@ -109,7 +109,7 @@ func (m *Machine) batchesOf(rec *record) (ids []ID) {
 // countBatches recounts the live tasks of every batch.
 func (m *Machine) countBatches() map[ID]Counts {
 	counted := map[ID]Counts{}
-	m.index.after(0, func(slot slot) bool {
+	m.index.After(0, func(slot slot) bool {
 		rec := m.tasks.At(slot)
 		for _, id := range m.batchesOf(rec) {
 			counted[id] = counted[id].with(rec.state)
@@ -194,7 +194,7 @@ func (t *batchTable) indexLoadedMembers(m *Machine) {
 	if len(t.byID) == 0 {
 		return
 	}
-	m.index.after(0, func(slot slot) bool {
+	m.index.After(0, func(slot slot) bool {
 		rec := m.tasks.At(slot)
 		for _, id := range m.batchesOf(rec) {
 			if batch := t.byID[id]; batch != nil {
@@ -208,7 +208,7 @@ func (t *batchTable) indexLoadedMembers(m *Machine) {
 // acceptsFrom reports whether the given lease is the current lease of a task in the batch. Such a
 // task may add tasks after the batch is closed, unless the batch is cancelled.
 func (b *batch) acceptsFrom(m *Machine, by LeaseRef) bool {
-	slot := m.index.get(by.ID)
+	slot := m.index.Get(by.ID)
 	if slot == 0 || b.cancelled {
 		return false
 	}

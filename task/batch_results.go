@@ -123,7 +123,7 @@ func (b *batch) awaitCallback(m *Machine, callback *callback) {
 	}
 	task := callback.task
 	accepted := callback.code.Err() == nil
-	if accepted && m.index.get(task) != 0 {
+	if accepted && m.index.Get(task) != 0 {
 		callback.live = true
 		m.batches.byCallback[task] = append(m.batches.byCallback[task], b.id)
 	}
@@ -239,7 +239,7 @@ func (b *batch) dropBrokenLinks(m *Machine) bool {
 	broken := b.size() != oldSize
 
 	for i := range b.callbacks {
-		if callback := &b.callbacks[i]; callback.live && m.index.get(callback.task) == 0 {
+		if callback := &b.callbacks[i]; callback.live && m.index.Get(callback.task) == 0 {
 			callback.live = false
 			broken = true
 		}

@@ -14,7 +14,7 @@ import (
 // scheduleBehind returns the ID of the schedule that a live task works for, or 0. That is the
 // schedule of its tick, of the batch whose member or callback it is, or of the task that spawned it.
 func (t *batchTable) scheduleBehind(m *Machine, task ID) ID {
-	for slot := m.index.get(task); slot != 0; slot = m.index.get(task) {
+	for slot := m.index.Get(task); slot != 0; slot = m.index.Get(task) {
 		rec := m.tasks.At(slot)
 		cold := m.coldOf(rec)
 		if cold.tick.schedule != "" {
@@ -57,7 +57,7 @@ func (b *batch) oldestMembers(m *Machine) iter.Seq[*record] {
 		for _, members := range []*container.SortedSet[ID, ID]{&b.deadLetters, &b.unfinished} {
 			left := MaxGraphTasks
 			for id := range members.From(0) {
-				if !yield(m.tasks.At(m.index.get(id))) {
+				if !yield(m.tasks.At(m.index.Get(id))) {
 					return
 				}
 				if left--; left == 0 {

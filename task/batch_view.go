@@ -152,7 +152,7 @@ func (v View) failureOfBatch(b *batch) BatchFailure {
 	failedAt := callback.at
 	if callback.live {
 		failure.Task = callback.task
-		failedAt = v.m.tasks.extra(v.m.tasks.At(v.m.index.get(callback.task))).at
+		failedAt = v.m.tasks.extra(v.m.tasks.At(v.m.index.Get(callback.task))).at
 	}
 	failure.At = max(failure.At, failedAt)
 	return failure
@@ -176,7 +176,7 @@ func (v View) FailedBatches() iter.Seq2[string, BatchFailure] {
 // members' queues. The result is empty if there is none.
 func (v View) queueOfFailure(b *batch, failure *BatchFailure) string {
 	var names []string
-	if slot := v.m.index.get(failure.Task); slot != 0 {
+	if slot := v.m.index.Get(failure.Task); slot != 0 {
 		rec := v.m.tasks.At(slot)
 		names = append(names, v.m.coldOf(rec).origin, v.m.queueOf(rec).name)
 	} else {

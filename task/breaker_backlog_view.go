@@ -59,7 +59,7 @@ func (v View) BreakerBacklog(queueName string) (backlog BreakerBacklog) {
 	})
 
 	if id := backlog.Covered.ID; id != 0 {
-		breaker := v.m.breakers.of(v.m, v.m.tasks.At(v.m.index.get(id)))
+		breaker := v.m.breakers.of(v.m, v.m.tasks.At(v.m.index.Get(id)))
 		afterInterval := after(breaker.activeAt, breaker.interval(breaker.activeAt))
 		backlog.ProbeDue = max(breaker.pausedUntil, afterInterval)
 	}
@@ -79,6 +79,6 @@ func (t *breakerTable) blocksOrderedKey(m *Machine, lane *node) bool {
 	if key == nil || key.holder == 0 || key.holder == m.tasks.At(lane.head).id {
 		return false
 	}
-	holder := m.tasks.At(m.index.get(key.holder))
+	holder := m.tasks.At(m.index.Get(key.holder))
 	return holder.flags&flagErrors != 0 && t.covers(m, holder)
 }

@@ -168,7 +168,7 @@ func (s *probeSearch) consider(candidate slot) {
 // amongHighestIDs is the search for a target that is too large to visit. It examines up to limit
 // live tasks of all queues by descending ID, and returns the first that qualifies, or 0.
 func (s *probeSearch) amongHighestIDs(limit int) (found slot) {
-	s.m.index.between(0, 0, true /* backwards */, func(_ ID, candidate slot) bool {
+	s.m.index.Between(0, 0, true /* backwards */, func(_ ID, candidate slot) bool {
 		if s.qualifies(candidate) {
 			found = candidate
 		}

@@ -23,7 +23,7 @@ func (b *breaker) view(queue *queue) OpenBreaker {
 
 // BreakerOn returns the open breaker that covers a pending, scheduled or blocked task.
 func (v View) BreakerOn(id ID) (OpenBreaker, bool) {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return OpenBreaker{}, false
 	}
@@ -38,7 +38,7 @@ func (v View) BreakerOn(id ID) (OpenBreaker, bool) {
 // BreakerError returns the whole of a breaker's last error if its task still has it, and otherwise
 // LastError. A traceback names its cause only at the end.
 func (v View) BreakerError(breaker OpenBreaker) string {
-	if slot := v.m.index.get(breaker.LastTask); slot != 0 {
+	if slot := v.m.index.Get(breaker.LastTask); slot != 0 {
 		whole := v.m.lastErrorOf(v.m.tasks.At(slot)).Message
 		if strings.HasPrefix(whole, breaker.LastError) {
 			return strings.Clone(whole)

@@ -73,31 +73,37 @@ func (c *checker) expect(part string, id ID, what string, kept, counted int64) {
 
 // each calls fn for every live task, by ascending ID.
 func (c *checker) each(fn func(s slot, r *record)) {
-	c.m.index.after(0, func(s slot) bool {
+	c.m.index.After(0, func(s slot) bool {
 		fn(s, c.m.tasks.At(s))
 		return true
 	})
 }
 
-// indexRecount has the running totals of a pass over the task index.
-type indexRecount struct {
-	tasks        uint64
-	payloadBytes int    // of the payloads that are in memory
-	lastBase     uint64 // ID >> pageBits of the previous page
-}
-
 // tasks checks the task index and each task's own fields. The index maps an ID to a slot, which is
-// the position of the task's record in memory. It consists of blocks of pages, and each page covers
-// a range of consecutive IDs.
+// the position of the task's record in memory.
 func (c *checker) tasks() {
 	m := c.m
-	var recount indexRecount
-	for b := range m.index.blocks {
-		c.indexBlock(b, &recount)
+	if err := m.index.Check(); err != nil {
+		c.report("index", 0, "%v", err)
 	}
-	c.expect("tasks", 0, "the number of live tasks", int64(m.tasks.Live()), int64(recount.tasks))
 
-	resident := recount.payloadBytes
+	var tasks, resident int
+	m.index.Between(0 /* above */, 0 /* below */, false /* backwards */, func(id ID, slot slot) bool {
+		tasks++
+		if slot >= m.tasks.Top() || m.tasks.At(slot).id != id {
+			c.report("index", id, "it leads to another task's record")
+			return true
+		}
+
+		rec := m.tasks.At(slot)
+		if rec.payload != 0 {
+			resident += int(rec.payloadLen)
+		}
+		c.task(id, rec)
+		return true
+	})
+	c.expect("tasks", 0, "the number of live tasks", int64(m.tasks.Live()), int64(tasks))
+
 	for _, parent := range m.parents.byID {
 		if parent.result != 0 {
 			resident += int(parent.length)
@@ -106,56 +112,6 @@ func (c *checker) tasks() {
 	resident += m.journals.cachedBytes()
 	c.expect("tasks", 0, "the bytes of payloads and of parents' results in memory",
 		int64(m.resident), int64(resident))
-}
-
-// indexBlock checks block b of the task index.
-func (c *checker) indexBlock(b int, recount *indexRecount) {
-	block := c.m.index.blocks[b]
-	emptyPages := 0
-	for i := range block.pages {
-		base := block.bases[i]
-		used := c.indexPage(&block.pages[i], base, recount)
-		emptyPages += b2i(used == 0)
-
-		isFirstPage := b == 0 && i == 0
-		if !isFirstPage && base <= recount.lastBase {
-			c.report("index", 0, "page %d of block %d is out of order", i, b)
-		}
-		recount.lastBase = base
-	}
-
-	c.expect("index", 0, "the number of empty pages of a block",
-		int64(block.empty), int64(emptyPages))
-	if len(block.pages) == 0 || c.m.index.firsts[b] != block.bases[0] {
-		c.report("index", 0, "block %d doesn't begin where it says", b)
-	}
-}
-
-// indexPage checks a page of the task index and its tasks. It returns the number of those tasks.
-func (c *checker) indexPage(page *indexPage, base uint64, recount *indexRecount) (used uint32) {
-	m := c.m
-	firstID := ID(base << pageBits)
-	for offset, slot := range page.slots {
-		if slot == 0 {
-			continue
-		}
-		used++
-		id := firstID + ID(offset)
-		if slot >= m.tasks.Top() || m.tasks.At(slot).id != id {
-			c.report("index", id, "it leads to another task's record")
-			continue
-		}
-
-		rec := m.tasks.At(slot)
-		if rec.payload != 0 {
-			recount.payloadBytes += int(rec.payloadLen)
-		}
-		c.task(id, rec)
-	}
-
-	c.expect("index", firstID, "the number of tasks of a page", int64(page.used), int64(used))
-	recount.tasks += uint64(used)
-	return used
 }
 
 // task checks the fields of one task, and reports only the first that is wrong.

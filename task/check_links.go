@@ -192,7 +192,7 @@ func (c *checker) dependency(child *record, parent ID) {
 
 // missedParentEnd reports whether parent has ended, and nothing will notify the waiting child.
 func (m *Machine) missedParentEnd(parent ID, child *record) bool {
-	slot := m.index.get(parent)
+	slot := m.index.Get(parent)
 	ended := slot == 0 || m.tasks.At(slot).state == DeadLetter
 	return ended && !m.cascadePending(parent, child)
 }
@@ -224,7 +224,7 @@ func (c *checker) parents() {
 		sum += parent.hash
 		c.expect("parents", id, "the number of tasks that depend on it",
 			int64(parent.children), children[id])
-		live := m.index.get(id) != 0
+		live := m.index.Get(id) != 0
 		if parent.ended == live {
 			c.report("parents", id, "it must be either live or have a stored outcome")
 		}

@@ -99,7 +99,12 @@ func TestCheckDetectsCorruption(t *testing.T) {
 		part   string
 		damage func(m *Machine)
 	}{
-		"a task lost from the index":  {"index", func(m *Machine) { m.index.blocks[0].pages[0].slots[m.firstIn(Pending).id%pageSize] = 0 }},
+		"a task lost from the index": {"tasks", func(m *Machine) { m.index.Remove(m.firstIn(Pending).id) }},
+		"a task in another slot": {"index", func(m *Machine) {
+			id := m.firstIn(Pending).id
+			m.index.Remove(id)
+			m.index.Put(id, m.index.Get(m.firstIn(Running).id))
+		}},
 		"another's record":            {"index", func(m *Machine) { m.firstIn(Pending).id++ }},
 		"live tasks":                  {"tasks", func(m *Machine) { m.tasks.Alloc() }},
 		"memory":                      {"tasks", func(m *Machine) { m.resident++ }},
@@ -111,8 +116,8 @@ func TestCheckDetectsCorruption(t *testing.T) {
 		"a block of the history":      {"queue mail", func(m *Machine) { m.queueNames["mail"].history.blocks[0].count++ }},
 		"the bytes of the history":    {"queue mail", func(m *Machine) { m.queueNames["mail"].history.bytes-- }},
 		"a cohort's count":            {"census", func(m *Machine) { m.summaryIndex.cohorts.At(1).live[Pending]++ }},
-		"a task's mark":               {"census", func(m *Machine) { m.summaryIndex.marks[0][m.index.get(m.firstIn(Pending).id)]++ }},
-		"a task's labels":             {"census", func(m *Machine) { m.summaryIndex.setLabels(m.index.get(m.firstIn(Pending).id), 1) }},
+		"a task's mark":               {"census", func(m *Machine) { m.summaryIndex.marks[0][m.index.Get(m.firstIn(Pending).id)]++ }},
+		"a task's labels":             {"census", func(m *Machine) { m.summaryIndex.setLabels(m.index.Get(m.firstIn(Pending).id), 1) }},
 		"a cohort's queue":            {"census", func(m *Machine) { m.summaryIndex.cohorts.At(1).queue++ }},
 		"a shape":                     {"shapes", func(m *Machine) { m.tasks.shapes.Hold(1) }},
 		"an extra that is lost":       {"tasks", func(m *Machine) { m.firstIn(Running).extra = 0 }},

@@ -224,7 +224,7 @@ func (m *Machine) touch(slot slot, rec *record) {
 	dirty.tasks = append(dirty.tasks, slot)
 	dirty.bytes += recordOverhead
 	if rec.cold != 0 { // the task has rarely used (cold) fields; see slab.go
-		dirty.bytes += m.arena.size(rec.cold)
+		dirty.bytes += rec.cold.Size()
 	}
 	if !rec.hasFlag(flagPayloadOnDisk) || rec.payloadLen <= InlinePayload {
 		dirty.bytes += int(rec.payloadLen)
@@ -261,7 +261,7 @@ func (m *Machine) freezeRemovals() {
 
 	// An imported task that is still live is rewritten instead of deleted.
 	for _, id := range m.dirty.reimported {
-		isLive := m.index.get(id) != 0
+		isLive := m.index.Get(id) != 0
 		if !isLive {
 			continue
 		}
@@ -358,7 +358,7 @@ func (m *Machine) capture(rec *record) {
 	case rec.payload == 0: // a failure task whose payload is still that of the failed task
 		change.PayloadFrom = m.coldOf(rec).failure.ID
 	default:
-		change.Payload = dirty.copyBytes(m.arena.get(rec.payload, int(rec.payloadLen)))
+		change.Payload = dirty.copyBytes(m.arena.Get(rec.payload, int(rec.payloadLen)))
 	}
 	dirty.storeCurrentChunk()
 	dirty.frozenChunks = dirty.chunks
@@ -484,7 +484,7 @@ func (m *Machine) Committed(payloadBudget int) {
 // evictPayload releases the memory of a task's payload, if the task is live and its payload is on
 // disk.
 func (m *Machine) evictPayload(id ID) {
-	slot := m.index.get(id)
+	slot := m.index.Get(id)
 	if slot == 0 {
 		return
 	}
@@ -494,7 +494,7 @@ func (m *Machine) evictPayload(id ID) {
 		return
 	}
 
-	m.arena.release(rec.payload)
+	m.arena.Release(rec.payload)
 	m.resident -= int(rec.payloadLen)
 	rec.payload = 0
 }

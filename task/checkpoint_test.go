@@ -105,7 +105,7 @@ func TestHashAheadBoundsHash(t *testing.T) {
 		}
 	}
 	stale := func() (tasks int) {
-		m.index.after(0, func(s slot) bool {
+		m.index.After(0, func(s slot) bool {
 			tasks += b2i(m.tasks.At(s).flags&flagNeedsRehash != 0)
 			return true
 		})

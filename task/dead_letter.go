@@ -9,7 +9,7 @@ func (m *Machine) changeQueue(r *record, q *queue) {
 	m.touchQueue(from)
 	m.tasks.reshape(r, func(s *shape) { s.queue = q.number })
 	q.live[r.state]++
-	s := m.index.get(r.id)
+	s := m.index.Get(r.id)
 	m.updateSummary(s, r, r.state)
 	q.unreached.set(s, from.unreached.since[s])
 	if from != q {

@@ -41,7 +41,7 @@ func (m *Machine) isStillNeeded(rec *record) bool {
 		return false
 	}
 	parent := m.spawnerOf(rec)
-	return m.index.get(parent) != 0
+	return m.index.Get(parent) != 0
 }
 
 // watch plans a pass for a dead letter that is new in its queue, or that the current pass has kept.
@@ -78,7 +78,7 @@ func (e *deadLetterExpiry) step(m *Machine) {
 	for _, id := range expired {
 		// A deletion earlier in this loop may have changed the task. Only then is the task missing,
 		// or its deletion refused, so the code is ignored.
-		if slot := m.index.get(id); slot != 0 {
+		if slot := m.index.Get(id); slot != 0 {
 			_ = m.delete(slot, m.tasks.At(slot), DeadLetter)
 		}
 	}
@@ -94,7 +94,7 @@ func (e *deadLetterExpiry) findExpired(m *Machine) (expired []ID) {
 	above := e.cursor - 1
 	const below = 0 // no upper bound
 	e.cursor = 0
-	m.index.between(above, below, false /* backwards */, func(id ID, slot slot) bool {
+	m.index.Between(above, below, false /* backwards */, func(id ID, slot slot) bool {
 		if scansLeft == 0 || len(expired) >= limit || !m.mayWork(plannedBytes) {
 			e.cursor = id
 			return false

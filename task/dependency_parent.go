@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/memory"
 	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
@@ -39,12 +40,12 @@ type parent struct {
 	children uint32
 	ended    bool // the task has left memory, and the following fields have its outcome
 
-	state   State  // None if it was deleted
-	omitted bool   // the command that supplied the outcome left out the result for its size
-	ref     string // its name in its workflow
-	result  ref    // its place in Machine.arena; 0 if the result is empty or only on disk
-	length  uint32 // the size of the result, even if it is only on disk
-	hash    uint64 // its part of parents.sum
+	state   State      // None if it was deleted
+	omitted bool       // the command that supplied the outcome left out the result for its size
+	ref     string     // its name in its workflow
+	result  memory.Ref // its place in Machine.arena; 0 if the result is empty or only on disk
+	length  uint32     // the size of the result, even if it is only on disk
+	hash    uint64     // its part of parents.sum
 }
 
 // resultOnDisk reports whether only the state file has the result.
@@ -84,7 +85,7 @@ func (m *Machine) addParentRefs(rec *record, edges []Edge) {
 func (m *Machine) addNewParentRefs(rec *record, task *NewTask, edges []Edge) {
 	m.addParentRefs(rec, edges)
 	for _, edge := range edges {
-		if m.index.get(edge.Parent) != 0 {
+		if m.index.Get(edge.Parent) != 0 {
 			continue // it is live
 		}
 		parent := m.parents.byID[edge.Parent]
@@ -141,7 +142,7 @@ func (m *Machine) keepOutcome(id ID, state State, name string, result []byte) {
 	parent.state = state
 	parent.ref = strings.Clone(name)
 	if size := len(result); size > 0 && size <= maxPayload {
-		parent.result = m.arena.put(result)
+		parent.result = m.arena.Put(result)
 		parent.length = uint32(size)
 		m.resident += size
 		m.parents.cached += size
@@ -173,7 +174,7 @@ func (m *Machine) outcomeOf(id ID, parent *parent) ParentOutcome {
 		Omitted: parent.omitted,
 	}
 	if parent.result != 0 {
-		outcome.Result = m.arena.get(parent.result, int(parent.length))
+		outcome.Result = m.arena.Get(parent.result, int(parent.length))
 	}
 	return outcome
 }
@@ -189,7 +190,7 @@ func (m *Machine) outcomes(rec *record, copies map[ID][]byte) []ParentOutcome {
 	outcomes := make([]ParentOutcome, len(edges))
 	bytesLeft := maxParentResults
 	for i, edge := range edges {
-		if slot := m.index.get(edge.Parent); slot != 0 {
+		if slot := m.index.Get(edge.Parent); slot != 0 {
 			live := m.tasks.At(slot)
 			_, name := m.membership(live)
 			outcomes[i] = ParentOutcome{
@@ -238,7 +239,7 @@ func (m *Machine) releaseResult(parent *parent) {
 	}
 	m.resident -= int(parent.length)
 	m.parents.cached -= int(parent.length)
-	m.arena.release(parent.result)
+	m.arena.Release(parent.result)
 	parent.result = 0
 }
 
@@ -322,7 +323,7 @@ func (m *Machine) readParent(id ID, record []byte) error {
 // outcome.
 func (m *Machine) checkParents() bool {
 	for id, parent := range m.parents.byID {
-		live := m.index.get(id) != 0
+		live := m.index.Get(id) != 0
 		if parent.children == 0 || parent.ended == live { // it must be one or the other
 			return false
 		}

@@ -6,7 +6,7 @@ func (v View) HasDependants(id ID) bool { return v.m.hasDependants(id) }
 // Parents returns the final or current states of a live task's parents, in the order of its
 // dependencies. It includes up to 256 KiB of results in total.
 func (v View) Parents(id ID) []ParentOutcome {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return nil
 	}
@@ -15,7 +15,7 @@ func (v View) Parents(id ID) []ParentOutcome {
 
 // HasUnmetDependency reports whether a task is a dead letter that the guard does not let start.
 func (v View) HasUnmetDependency(id ID) bool {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	return slot != 0 && v.m.hasUnmetDependency(v.m.tasks.At(slot), nil /* retried */)
 }
 
@@ -28,7 +28,7 @@ type RetryForecast struct {
 // Refuses returns the verdict on the next task.
 func (f *RetryForecast) Refuses(v View, id ID) bool {
 	m := v.m
-	slot := m.index.get(id)
+	slot := m.index.Get(id)
 	if slot == 0 {
 		return false
 	}

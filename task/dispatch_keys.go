@@ -181,7 +181,7 @@ const poolLabel = "pool"
 // reaches LevelFeatures.
 func (m *Machine) enableFairKeys() {
 	var moving []slot // pending tasks that belong in another lane
-	m.index.after(0, func(slot slot) bool {
+	m.index.After(0, func(slot slot) bool {
 		rec := m.tasks.At(slot)
 		if rec.cold == 0 {
 			return true

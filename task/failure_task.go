@@ -157,7 +157,7 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 	r.payloadLen = dead.payloadLen
 	r.payloadSum = dead.payloadSum
 	if dead.payload != 0 {
-		m.takePayload(r, m.arena.get(dead.payload, int(dead.payloadLen)))
+		m.takePayload(r, m.arena.Get(dead.payload, int(dead.payloadLen)))
 	}
 	shape := shape{
 		queue: q.number, kind: m.kinds.Acquire(of.handler.Kind), priority: priority,
@@ -166,7 +166,7 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 	m.applyHandlerLimits(r, &shape, q)
 	m.setCold(r, c)
 	m.tasks.setShape(r, shape)
-	m.index.put(r.id, s)
+	m.index.Put(r.id, s)
 	q.enqueued++
 	q.live[None]++
 	if failure.WaitingForQueue == "" {
@@ -230,7 +230,7 @@ func (l *roomWaiters) add(queue string, id ID) {
 
 // frontOf returns the slot of the oldest task in w, or 0 if that task no longer waits.
 func (m *Machine) frontOf(w *queueWaiters) slot {
-	if s := m.index.get(ID(w.tasks[0])); s != 0 && m.tasks.At(s).state == Blocked {
+	if s := m.index.Get(ID(w.tasks[0])); s != 0 && m.tasks.At(s).state == Blocked {
 		if c := m.coldOf(m.tasks.At(s)); c.awaitedQueue() == w.queue {
 			return s
 		}

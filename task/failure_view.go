@@ -18,7 +18,7 @@ type FailureStreak struct {
 func (v View) FailureStreak(queue string) (found FailureStreak) {
 	if q, ok := v.m.queueNames[queue]; ok && q.streak.tasks > 0 && !q.streak.isLoneStraggler() {
 		found = FailureStreak{Failures: q.streak.failures, Tasks: q.streak.tasks, Since: q.streak.since}
-		if s := v.m.index.get(q.streak.last); s != 0 && v.m.streakOfTask(v.m.tasks.At(s)) == &q.streak {
+		if s := v.m.index.Get(q.streak.last); s != 0 && v.m.streakOfTask(v.m.tasks.At(s)) == &q.streak {
 			found.Last = q.streak.last
 		}
 	}
@@ -28,7 +28,7 @@ func (v View) FailureStreak(queue string) (found FailureStreak) {
 // HandlerQueue returns the queue that the failure handler of a live task names, or for which a
 // blocked failure task waits, or "".
 func (v View) HandlerQueue(id ID) string {
-	s := v.m.index.get(id)
+	s := v.m.index.Get(id)
 	if s == 0 {
 		return ""
 	}

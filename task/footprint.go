@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/memory"
+
 // Footprint estimates the heap that the state needs, in bytes. It is computed from counters, so it
 // falls as soon as tasks finish and is about the same on every member. It never affects the result
 // of Apply.
@@ -131,12 +133,11 @@ type coldUsage struct {
 }
 
 // add adds (sign +1) or subtracts (sign -1) the cold fields of a task.
-func (u *coldUsage) add(queue uint32, cold ref, sign int) {
+func (u *coldUsage) add(queue uint32, cold memory.Ref, sign int) {
 	if cold == 0 {
 		return
 	}
-	class, _, _ := cold.split()
-	n := sign * classSize(class)
+	n := sign * cold.Size()
 	u.byQueue.add(queue, n)
 	u.total += n
 }

@@ -27,7 +27,7 @@ func (v View) LargestQueue() (name string, bytes uint64) {
 
 // JournalFootprint returns the memory of a live task's journal.
 func (v View) JournalFootprint(id ID) int {
-	if s := v.m.index.get(id); s != 0 {
+	if s := v.m.index.Get(id); s != 0 {
 		return len(v.m.journalOf(v.m.tasks.At(s)))
 	}
 	return 0

@@ -100,7 +100,7 @@ func (m *Machine) archive(rec *record, to State, worker string, result []byte) {
 
 	switch {
 	case rec.payload != 0:
-		finished.Payload = m.dirty.copyBytes(m.arena.get(rec.payload, int(rec.payloadLen)))
+		finished.Payload = m.dirty.copyBytes(m.arena.Get(rec.payload, int(rec.payloadLen)))
 	case rec.payloadLen > 0:
 		finished.PayloadOnDisk = true
 

@@ -3,7 +3,7 @@ package task
 // HoldOn returns the hold that covers a pending, scheduled or blocked task. If several do, it
 // returns the one that ends last.
 func (v View) HoldOn(id ID) (last ActiveHold, held bool) {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 || !waits(v.m.tasks.At(slot).state) {
 		return ActiveHold{}, false
 	}

@@ -33,7 +33,7 @@ func (m *Machine) alwaysAccepts(t *NewTask) bool {
 // isIndependent reports whether no other task, key, batch, workflow or schedule reacts to the end
 // of a task.
 func (m *Machine) isIndependent(id ID) bool {
-	s := m.index.get(id)
+	s := m.index.Get(id)
 	return s == 0 || (m.blockedOn[id] == nil && m.tasks.At(s).flags&(flagHoldsUnique|flagFromSchedule|flagWorkflow|flagBatch|flagJoined) == 0)
 }
 

@@ -5,6 +5,8 @@ import (
 	"hash/crc32"
 	"iter"
 	"math"
+
+	"github.com/rowlock/rowlock/task/internal/memory"
 )
 
 // A journal records the progress of a task's handler: one entry for each step, checkpoint, sleep,
@@ -524,9 +526,9 @@ func (d durableTask) splice(
 	var frame [binary.MaxVarintLen64]byte
 	prefix := binary.PutUvarint(frame[:], uint64(len(old)))
 	newPrefix := binary.PutUvarint(frame[:], uint64(size))
-	fitsInPlace := newPrefix == prefix && classSize(classOf(prefix+size)) == m.arena.size(d.rec.cold)
+	fitsInPlace := newPrefix == prefix && memory.SizeFor(prefix+size) == d.rec.cold.Size()
 	if fitsInPlace {
-		item := m.arena.get(d.rec.cold, m.arena.size(d.rec.cold))
+		item := m.arena.Get(d.rec.cold, d.rec.cold.Size())
 		copy(item, frame[:prefix])
 		if len(replacement) != length {
 			copy(item[prefix+at+len(replacement):], old[at+length:])

@@ -40,7 +40,7 @@ func (t *NewTask) isNewChild() bool { return t.SpawnedBy != 0 && t.SpawnedBy == 
 // inheritedKey returns the fair key that a new child inherits unless it has its own. A key has its
 // meaning and its limits only within a queue, so a child in another queue inherits none.
 func (m *Machine) inheritedKey(child *NewTask) string {
-	slot := m.index.get(child.SpawnedBy)
+	slot := m.index.Get(child.SpawnedBy)
 	if slot == 0 || m.level < levelInheritedKeys || m.queueOf(m.tasks.At(slot)).name != child.Queue {
 		return ""
 	}
@@ -59,7 +59,7 @@ func (m *Machine) spawnerOf(rec *record) ID {
 // entry may belong to an unrelated task, or be lower than the parent's ID. A child must be younger
 // than its parent, so that imported tasks cannot form a cycle.
 func (m *Machine) liveChild(parent *record, entry entry) *record {
-	slot := m.index.get(entry.child())
+	slot := m.index.Get(entry.child())
 	if slot == 0 {
 		return nil
 	}
@@ -97,7 +97,7 @@ func deathText(why Reason, errors []AttemptError) string {
 // childEnded records the outcome of a child in its parent's journal, and resumes the parent if that
 // ends its wait.
 func (m *Machine) childEnded(parentID, childID ID, state EntryState, value []byte) {
-	slot := m.index.get(parentID)
+	slot := m.index.Get(parentID)
 	if slot == 0 {
 		return
 	}
@@ -236,7 +236,7 @@ func (t *journalTable) readAbandoned(r *reader) { t.abandoned = r.ids() }
 
 // cancelAbandoned cancels a child that is still live, which abandons its own children in turn.
 func (m *Machine) cancelAbandoned(id ID) {
-	slot := m.index.get(id)
+	slot := m.index.Get(id)
 	if slot == 0 {
 		return
 	}

@@ -28,7 +28,7 @@ type JournalChanges struct {
 // JournalChanges is like Journal, but omits entries that are the same as in the version since. It
 // omits none for an empty or malformed version.
 func (v View) JournalChanges(id ID, since []byte, after uint32, budget int) JournalChanges {
-	s := v.m.index.get(id)
+	s := v.m.index.Get(id)
 	if s == 0 {
 		return JournalChanges{}
 	}

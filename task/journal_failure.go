@@ -195,7 +195,7 @@ func (d durableTask) reopenSteps(m *Machine, limit entryMark) {
 // undoParentFailure is called when a child that is a dead letter is retried. If its failure is
 // provisional in the parent's journal, the entry becomes pending again.
 func (d durableTask) undoParentFailure(m *Machine) {
-	slot := m.index.get(m.spawnerOf(d.rec))
+	slot := m.index.Get(m.spawnerOf(d.rec))
 	if slot == 0 || m.level < LevelStepRules {
 		return
 	}

@@ -24,7 +24,7 @@ const neverImported = "the task was not imported with its parent, and its outcom
 func (c *ImportTasks) childrenAreStale(m *Machine, task *ImportedTask) bool {
 	for i := range task.Steps {
 		e := &task.Steps[i]
-		if !e.IsPendingChild() || m.index.get(e.Child) != 0 {
+		if !e.IsPendingChild() || m.index.Get(e.Child) != 0 {
 			continue
 		}
 
@@ -47,7 +47,7 @@ func (d durableTask) rejoinChildren(m *Machine, steps []JournalEntry) {
 	for i := range steps {
 		imported := &steps[i]
 		stored := journal.at(offset)
-		if childSlot := m.index.get(stored.child()); childSlot != 0 {
+		if childSlot := m.index.Get(stored.child()); childSlot != 0 {
 			m.followMovedParent(childSlot, d.rec, imported)
 			journal = d.rejoin(m, journal, offset)
 		} else if imported.IsPendingChild() {
@@ -84,7 +84,7 @@ func (m *Machine) followMovedParent(childSlot slot, parent *record, e *JournalEn
 
 // rejoinParent links an imported child with a parent that was imported before it.
 func (d durableTask) rejoinParent(m *Machine) {
-	slot := m.index.get(m.spawnerOf(d.rec))
+	slot := m.index.Get(m.spawnerOf(d.rec))
 	if slot == 0 {
 		return
 	}

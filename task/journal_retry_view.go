@@ -15,7 +15,7 @@ type StandingFailure struct {
 // StandingFailures returns up to limit failures of a live task that a retry does not simply undo,
 // the most recent first, and their number.
 func (v View) StandingFailures(id ID, limit int) (failures []StandingFailure, total int) {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return nil, 0
 	}
@@ -75,7 +75,7 @@ func (j journal) reachedAfter(failure entry) JournalEntry {
 // may end differently. These are the failures that the retry may undo, and the children that have
 // completed after since.
 func (v View) RetryProspects(id ID, since Time) []JournalEntry {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return nil
 	}
@@ -91,7 +91,7 @@ func (v View) RetryProspects(id ID, since Time) []JournalEntry {
 
 // FailedChild returns the child whose outcome a Rewind of a live task needs, or 0.
 func (v View) FailedChild(c *Rewind) ID {
-	slot := v.m.index.get(c.ID)
+	slot := v.m.index.Get(c.ID)
 	if slot == 0 {
 		return 0
 	}
@@ -105,7 +105,7 @@ func (v View) FailedChild(c *Rewind) ID {
 // RepeatedBy returns the entries of a live task that a Rewind would repeat, by position and without
 // values.
 func (v View) RepeatedBy(c *Rewind) []JournalEntry {
-	slot := v.m.index.get(c.ID)
+	slot := v.m.index.Get(c.ID)
 	if slot == 0 {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (v View) RepeatedBy(c *Rewind) []JournalEntry {
 
 // LaterSignals returns the later signals of a rewind of a live task to name, without values.
 func (v View) LaterSignals(id ID, name string) []JournalEntry {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"github.com/rowlock/rowlock/task/internal/memory"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
@@ -54,12 +55,12 @@ func (e *JournalEntry) ValueKey(id ID) []byte { return JournalValueKey(id, cmp.O
 // Invariant: a value is cached until the state file has it. A record that is marked as changed but
 // has no cached value has therefore been deleted.
 type cachedValue struct {
-	ref    ref
+	ref    memory.Ref
 	length int
 }
 
 func (t *journalTable) putValue(m *Machine, key valueKey, value []byte) {
-	t.values[key] = cachedValue{m.arena.put(value), len(value)}
+	t.values[key] = cachedValue{m.arena.Put(value), len(value)}
 	m.resident += len(value)
 	m.dirty.markKey(KindJournalValue, key.stored())
 	m.dirty.bytes += recordOverhead + len(value)
@@ -81,7 +82,7 @@ func (t *journalTable) deleteValues(m *Machine, r *record) {
 
 func (t *journalTable) uncacheValue(m *Machine, key valueKey) {
 	if v, ok := t.values[key]; ok {
-		m.arena.release(v.ref)
+		m.arena.Release(v.ref)
 		m.resident -= v.length
 		delete(t.values, key)
 	}
@@ -90,7 +91,7 @@ func (t *journalTable) uncacheValue(m *Machine, key valueKey) {
 // cachedValue returns a value that aliases the arena, or nil if only the state file has it.
 func (t *journalTable) cachedValue(m *Machine, key valueKey) []byte {
 	if v, ok := t.values[key]; ok {
-		return m.arena.get(v.ref, v.length)
+		return m.arena.Get(v.ref, v.length)
 	}
 	return nil
 }
@@ -134,7 +135,7 @@ func (m *Machine) isDormant(r *record) bool {
 // changed since that checkpoint is left to the next checkpoint, because the task may have values
 // that the state file lacks.
 func (t *journalTable) evictDormant(m *Machine, id ID) {
-	s := m.index.get(id)
+	s := m.index.Get(id)
 	if s == 0 || m.tasks.At(s).gen == m.dirty.gen {
 		return
 	}
@@ -227,7 +228,7 @@ type lostStep struct {
 // stopForLostStep makes a task a dead letter, so that an operator decides whether its step runs
 // again.
 func (m *Machine) stopForLostStep(lost lostStep) {
-	s := m.index.get(lost.task)
+	s := m.index.Get(lost.task)
 	if s == 0 {
 		return
 	}

@@ -24,7 +24,7 @@ func (j journal) page(after uint32, budget int, fill func(*JournalEntry, entry))
 // Journal returns a live task's entries whose numbers are greater than after, as many as fit in
 // budget bytes. It returns false if the task is not live.
 func (v View) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return JournalPage{}, false
 	}
@@ -42,7 +42,7 @@ func (v View) journalPage(rec *record, after uint32, budget int) JournalPage {
 // NamedEntry returns an entry of a live task's journal. Its kind is NoEntry if there is no such
 // entry. It returns false if the task is not live.
 func (v View) NamedEntry(id ID, kind EntryKind, name string) (out JournalEntry, live bool) {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return out, false
 	}
@@ -58,7 +58,7 @@ func (v View) NamedEntry(id ID, kind EntryKind, name string) (out JournalEntry, 
 // Awaited returns up to limit of the entries that a suspended task waits for, how many there are,
 // and whether one is enough to resume it.
 func (v View) Awaited(id ID, limit int) (entries []JournalEntry, total int, first bool) {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return nil, 0, false
 	}
@@ -79,7 +79,7 @@ func (v View) Awaited(id ID, limit int) (entries []JournalEntry, total int, firs
 
 // AwaitsSignal reports whether the recipient of a signal has a pending wait for it.
 func (v View) AwaitsSignal(c *Signal) bool {
-	slot := v.m.index.get(c.recipient(v.m))
+	slot := v.m.index.Get(c.recipient(v.m))
 	if slot == 0 {
 		return false
 	}
@@ -91,7 +91,7 @@ func (v View) AwaitsSignal(c *Signal) bool {
 // UnexpectedSignals returns the names of up to limit signals that a live task has received since it
 // last started, and that it was not waiting for.
 func (v View) UnexpectedSignals(id ID, limit int) (names []string) {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return nil
 	}
@@ -146,7 +146,7 @@ func (t *Task) HasSignal(name string) bool {
 // InterruptsWait reports whether a task would get a requested cancellation if it waited for the
 // given entries.
 func (v View) InterruptsWait(id ID, await []uint32) bool {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return false
 	}
@@ -157,7 +157,7 @@ func (v View) InterruptsWait(id ID, await []uint32) bool {
 
 // LastPendingChild returns the newest child of a live task that is waiting for a worker, or 0.
 func (v View) LastPendingChild(id ID) (child ID) {
-	if slot := v.m.index.get(id); slot != 0 {
+	if slot := v.m.index.Get(id); slot != 0 {
 		for _, entry := range v.m.journalOf(v.m.tasks.At(slot)).all() {
 			if v.m.liveState(entry.child()) == Pending {
 				child = entry.child()
@@ -172,7 +172,7 @@ func (v View) Abandoned() []ID { return append([]ID(nil), v.m.journals.abandoned
 
 // HasChild reports whether the journal of a live task has an entry for a child.
 func (v View) HasChild(parent, child ID) bool {
-	slot := v.m.index.get(parent)
+	slot := v.m.index.Get(parent)
 	if slot == 0 || child == 0 {
 		return false
 	}

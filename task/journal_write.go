@@ -54,7 +54,7 @@ func (c *WriteJournal) apply(m *Machine) Result {
 		item := &result.Items[i]
 		item.ID = write.ID
 
-		slot := m.index.get(write.ID)
+		slot := m.index.Get(write.ID)
 		if slot == 0 {
 			item.Code = NotLive
 			continue

@@ -156,7 +156,7 @@ func (l *Loader) loadTask(loaded *LoadedTask) error {
 
 	// Rebuild the indexes and the queue's counts of live tasks, which are not stored.
 	queue := m.queueOf(rec)
-	m.index.put(loaded.ID, slot)
+	m.index.Put(loaded.ID, slot)
 	queue.live[rec.state]++
 	m.updateSummary(slot, rec, rec.state)
 	queue.unreached.set(slot, unreachedSince)

@@ -83,7 +83,7 @@ func (m *Machine) failCanary(rec *record, failure uint32) {
 // no longer live, or if it sleeps until after the end of the canary wait.
 func (o *Operation) countCanaryResults(m *Machine) (known, failed int) {
 	for i, id := range o.Canary {
-		slot := m.index.get(id)
+		slot := m.index.Get(id)
 		isLive := slot != 0
 		before := o.CanarySetbacks[i]
 		switch {

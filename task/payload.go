@@ -13,7 +13,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // takePayload stores a copy of payload for a task that has none.
 func (m *Machine) takePayload(rec *record, payload []byte) {
 	if n := len(payload); n > 0 {
-		rec.payload = m.arena.put(payload)
+		rec.payload = m.arena.Put(payload)
 		rec.payloadLen = uint32(n)
 		rec.payloadSum = crc32.Checksum(payload, castagnoli)
 		m.resident += n
@@ -29,7 +29,7 @@ func (m *Machine) replacePayload(queue *queue, rec *record, payload []byte) {
 
 	if rec.payload != 0 {
 		m.resident -= int(rec.payloadLen)
-		m.arena.release(rec.payload)
+		m.arena.Release(rec.payload)
 	}
 	rec.payload = 0
 	rec.payloadLen = 0

@@ -210,7 +210,7 @@ func (t *meter) settle(m *Machine) {
 // measureAll measures all records that the current mode covers.
 func (t *meter) measureAll(m *Machine) {
 	forQuotas := t.mode == meterAll
-	m.index.after(0, func(slot slot) bool {
+	m.index.After(0, func(slot slot) bool {
 		t.chargeTask(m, slot)
 		if rec := m.tasks.At(slot); forQuotas && rec.hasFlag(flagHoldsUnique) {
 			queue := m.queueOf(rec)
@@ -311,7 +311,7 @@ func (m *Machine) measureTask(rec *record) (queue string, measured charge) {
 		return queue, measured
 	}
 
-	measured.memory += uint32(m.arena.size(rec.cold))
+	measured.memory += uint32(rec.cold.Size())
 	if rec.hasFlag(flagHoldsUnique) {
 		measured.memory += uniqueFootprint
 	}
@@ -375,7 +375,7 @@ func (t *meter) chargeTask(m *Machine, slot slot) {
 
 	var current charge
 	covered := t.mode == meterAll || rec.hasFlag(flagJournal)
-	if covered && m.index.get(rec.id) == slot { // a free slot is not in the index
+	if covered && m.index.Get(rec.id) == slot { // a free slot is not in the index
 		var queue string
 		queue, current = m.measureTask(rec)
 		current.account = t.acquireAccount(m, queue)

@@ -126,7 +126,7 @@ func (v View) KeyDecides(need *QuotaNeed, exceeded *QuotaError) bool {
 		}
 	}
 
-	slot := v.m.index.get(replaced)
+	slot := v.m.index.Get(replaced)
 	if slot == 0 || v.m.yieldsKey(v.m.tasks.At(slot), task) {
 		return false
 	}
@@ -174,7 +174,7 @@ func (w *needWalk) markFollowUp(lease LeaseRef, need QuotaNeed) QuotaNeed {
 	if lease.ID == 0 {
 		return need
 	}
-	slot := w.m.index.get(lease.ID)
+	slot := w.m.index.Get(lease.ID)
 	if slot != 0 && w.m.heldUnder(w.m.tasks.At(slot), lease.Token) {
 		need.Kind = NeedFollowUp
 		need.Parent = lease.ID
@@ -291,7 +291,7 @@ func (w *needWalk) yieldImport(imported *ImportedTask) {
 
 // yieldChild yields the need of the child that a journal write spawns, if there is one.
 func (w *needWalk) yieldChild(write *JournalWrite) {
-	if write.Child != nil && w.m.index.get(write.ID) != 0 {
+	if write.Child != nil && w.m.index.Get(write.ID) != 0 {
 		need := w.needOfTask(write.Child)
 		need.Kind = NeedChild
 		need.refusableAlone = true
@@ -319,14 +319,14 @@ func (w *needWalk) yieldSignal(cmd *Signal) {
 		need.Adds.Add(adds)
 		need.templates = []*NewTask{cmd.Start}
 		w.yield(need)
-	case m.index.get(id) != 0 && m.View().HasQuotas() && !m.View().AwaitsSignal(cmd):
+	case m.index.Get(id) != 0 && m.View().HasQuotas() && !m.View().AwaitsSignal(cmd):
 		w.yieldJournalEntry(id, adds)
 	}
 }
 
 // yieldJournalEntry yields the need of a value that a client adds to the journal of a task.
 func (w *needWalk) yieldJournalEntry(id ID, adds QuotaUse) {
-	slot := w.m.index.get(id)
+	slot := w.m.index.Get(id)
 	if slot == 0 {
 		return
 	}
@@ -348,7 +348,7 @@ func (w *needWalk) yieldJournalEntry(id ID, adds QuotaUse) {
 //	mail.us   the task's memory and payload, and one task toward the rate
 //	mail.*    one task toward the rate
 func (w *needWalk) yieldChange(cmd *Correct) {
-	slot := w.m.index.get(cmd.ID)
+	slot := w.m.index.Get(cmd.ID)
 	if slot == 0 {
 		return
 	}

@@ -86,7 +86,7 @@ func (v View) FullestQuota(queue string) (fullest QuotaError, ok bool) {
 
 // QuotaCharge returns what a live task adds to its quotas, and whether it is a child.
 func (v View) QuotaCharge(id ID) (use QuotaUse, child bool) {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	use = v.m.meter.chargeOf(slot).use()
 	child = slot != 0 && v.m.tasks.At(slot).hasFlag(flagChild)
 	return use, child
@@ -94,7 +94,7 @@ func (v View) QuotaCharge(id ID) (use QuotaUse, child bool) {
 
 // AwaitsChild reports whether a live task has a child that has not ended.
 func (v View) AwaitsChild(id ID) bool {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 {
 		return false
 	}

@@ -25,7 +25,7 @@ type Place struct {
 
 // Position returns the place of a pending task, or false if the task is not pending.
 func (v View) Position(id ID, bound int) (Place, bool) {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 || v.m.tasks.At(slot).state != Pending {
 		return Place{}, false
 	}
@@ -151,7 +151,7 @@ type Hold struct {
 // Hold returns the conditions that hold back a pending task. It returns the zero value for any
 // other task.
 func (v View) Hold(id ID) (h Hold) {
-	slot := v.m.index.get(id)
+	slot := v.m.index.Get(id)
 	if slot == 0 || v.m.tasks.At(slot).state != Pending {
 		return Hold{}
 	}

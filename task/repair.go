@@ -143,7 +143,7 @@ func (l *Loader) repairParents() {
 	m := l.m
 	for _, id := range sortedKeys(m.parents.byID) {
 		parent := m.parents.byID[id]
-		live := m.index.get(id) != 0
+		live := m.index.Get(id) != 0
 		switch {
 		case parent.children == 0:
 			m.parents.sum -= parent.hash
@@ -168,7 +168,7 @@ func (l *Loader) repairParents() {
 // for forever. The cascade notifies the parent's children that it did not complete.
 func (l *Loader) repairBlockedTasks() {
 	m := l.m
-	m.index.after(0, func(slot slot) bool {
+	m.index.After(0, func(slot slot) bool {
 		rec := m.tasks.At(slot)
 		if rec.state != Blocked {
 			return true
@@ -232,7 +232,7 @@ func (r *repair) finish(m *Machine) {
 	for _, lost := range r.stopped {
 		m.stopForLostStep(lost)
 	}
-	m.index.after(0, func(slot slot) bool {
+	m.index.After(0, func(slot slot) bool {
 		r.repairSuspension(m, slot)
 		return true
 	})

@@ -39,7 +39,7 @@ func (v View) FirstDrift(schedule *Schedule, run *Run, ids []ID) (Drift, bool) {
 	tick := tickRef{schedule: schedule.Name, nominal: run.Nominal}
 	var currentForms map[taskForm]bool // built on demand, because that expands every template
 	for _, id := range ids {
-		slot := v.m.index.get(id)
+		slot := v.m.index.Get(id)
 		if slot == 0 {
 			continue
 		}

@@ -34,7 +34,7 @@ func (p replacement) keeps(id ID, origin TickOrigin) bool {
 	if m.groupOf(id) != NoGroup {
 		return true
 	}
-	r := m.tasks.At(m.index.get(id))
+	r := m.tasks.At(m.index.Get(id))
 	if r.state == Running || r.enqueued > p.s.updated || r.flags&flagJournal != 0 || m.mayHaveUnrecordedStep(r) {
 		return true
 	}

@@ -33,7 +33,7 @@ func (s *schedule) endBackoffs(m *Machine) {
 		if m.groupOf(id) != NoGroup {
 			continue
 		}
-		i := m.index.get(id)
+		i := m.index.Get(id)
 		r := m.tasks.At(i)
 		x := m.tasks.extra(r)
 		if r.state != Scheduled || x.basis != basisBackoff || x.at <= m.now {

@@ -143,7 +143,7 @@ func (m *Machine) continuesOutage(rec *record) bool {
 	if recovery != 0 || m.liveState(failure) != DeadLetter {
 		return false
 	}
-	deadLetter := m.tasks.At(m.index.get(failure))
+	deadLetter := m.tasks.At(m.index.Get(failure))
 	return m.tasks.extra(deadLetter).reason == ReasonExpired
 }
 
@@ -187,7 +187,7 @@ func (s *schedule) recordRun(m *Machine, id ID, rec *record, state State) {
 // The end of a run is recorded only when a task with a tick ends. The new task may be the last of
 // the batch to end, so it needs the tick too.
 func (m *Machine) inheritedTick(added *NewTask) tickRef {
-	slot := m.index.get(added.AddedBy.ID)
+	slot := m.index.Get(added.AddedBy.ID)
 	if m.level < LevelScheduleHealth || slot == 0 {
 		return tickRef{}
 	}
@@ -361,7 +361,7 @@ func (m *Machine) runIDRange(id ID, group GroupKind) (from ID, count int) {
 // liveRunTask returns the live task with an ID from runIDRange. It returns nil if there is no such
 // task, or if the task does not belong to the run.
 func (m *Machine) liveRunTask(member, run ID, group GroupKind) *record {
-	slot := m.index.get(member)
+	slot := m.index.Get(member)
 	if slot == 0 {
 		return nil
 	}

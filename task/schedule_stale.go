@@ -10,7 +10,7 @@ import "slices"
 // mayTrack reports whether id is valid in schedule.live.
 func (m *Machine) mayTrack(id ID) bool {
 	mayBeStale := m.level >= LevelSteps && m.level < levelGrownRuns
-	return m.isRun(id) || (mayBeStale && m.index.get(id) == 0 && m.groupOf(id) != WorkflowGroup)
+	return m.isRun(id) || (mayBeStale && m.index.Get(id) == 0 && m.groupOf(id) != WorkflowGroup)
 }
 
 // endStaleRuns ends the runs whose batches have ended.

@@ -123,7 +123,7 @@ func (t *Sight) FillPayload() {
 	t.Payload = nil
 	t.PayloadOnDisk = !inMemory && t.r.payloadLen > 0
 	if inMemory {
-		t.Payload = t.m.arena.get(t.r.payload, int(t.r.payloadLen))
+		t.Payload = t.m.arena.Get(t.r.payload, int(t.r.payloadLen))
 	}
 }
 
@@ -179,7 +179,7 @@ func (p *Portion) Add(sight *Sight, payload bool) {
 		p.size += int(rec.payloadLen)
 		return
 	}
-	inArena := sight.m.arena.get(rec.payload, int(rec.payloadLen))
+	inArena := sight.m.arena.Get(rec.payload, int(rec.payloadLen))
 	added.payload = p.keep(inArena)
 }
 

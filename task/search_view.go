@@ -417,7 +417,7 @@ func (t *taskIterator) run(filter *ListFilter) (finished bool) {
 		}
 	}
 
-	reachedEnd := t.m.index.between(filter.After, filter.Below, filter.Backwards, t.advance)
+	reachedEnd := t.m.index.Between(filter.After, filter.Below, filter.Backwards, t.advance)
 	return reachedEnd || t.remaining == 0
 }
 

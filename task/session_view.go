@@ -193,7 +193,7 @@ func (v View) HasUnblocked(session uint64) bool {
 // isWaitingChildFor reports whether child still waits for parent, and has a queue and a kind that
 // the session serves.
 func (v View) isWaitingChildFor(session *session, child, parent ID) bool {
-	slot := v.m.index.get(child)
+	slot := v.m.index.Get(child)
 	if slot == 0 {
 		return false
 	}
@@ -212,7 +212,7 @@ func (v View) SessionAssigned(id uint64) bool { return id <= v.m.lastSession }
 // KeptApart reports whether a session holds a task that the given pending task may not share a
 // worker with.
 func (v View) KeptApart(id ID, session uint64) bool {
-	i := v.m.index.get(id)
+	i := v.m.index.Get(id)
 	s, ok := v.m.sessions.get(session)
 	return i != 0 && ok && !v.m.admitted(s).has(v.m.tasks.riskOf(v.m.tasks.At(i)))
 }
@@ -243,7 +243,7 @@ func (v View) leasesWhere(session uint64, selects func(*record) bool) []LeaseRef
 
 // IsStopping reports whether a task is running and has been asked to stop.
 func (v View) IsStopping(id ID) bool {
-	s := v.m.index.get(id)
+	s := v.m.index.Get(id)
 	return s != 0 && v.m.isStopping(v.m.tasks.At(s))
 }
 

@@ -28,7 +28,7 @@ func (m *Machine) carriesKey(r *record, q *queue) bool {
 func (m *Machine) movedCarriers(ids []ID, q *queue) map[ID]bool {
 	carriers := map[ID]bool{}
 	for _, id := range ids {
-		if s := m.index.get(id); s != 0 && m.carriesKey(m.tasks.At(s), q) {
+		if s := m.index.Get(id); s != 0 && m.carriesKey(m.tasks.At(s), q) {
 			carriers[id] = true
 		}
 	}

@@ -1,6 +1,9 @@
 package task
 
-import "github.com/rowlock/rowlock/task/internal/container"
+import (
+	"github.com/rowlock/rowlock/task/internal/container"
+	"github.com/rowlock/rowlock/task/internal/memory"
+)
 
 // The slab holds the live tasks, and a slot is a position in it. A backlog can have millions of
 // tasks, so the fields of a task are split into four parts to save memory:
@@ -22,11 +25,11 @@ import "github.com/rowlock/rowlock/task/internal/container"
 // record holds the fields that every live task has, in 80 bytes.
 type record struct {
 	id       ID
-	order    int64  // sorts pending tasks; kept while running, so that a lease can be undone
-	enqueued Time   // when it was accepted
-	hash     uint64 // the task's part of the state hash, as of the last hashing
-	payload  ref    // in the arena; 0 if the payload is empty or only on disk
-	cold     ref    // the encoded cold fields in the arena, or 0
+	order    int64      // sorts pending tasks; kept while running, so that a lease can be undone
+	enqueued Time       // when it was accepted
+	hash     uint64     // the task's part of the state hash, as of the last hashing
+	payload  memory.Ref // in the arena; 0 if the payload is empty or only on disk
+	cold     memory.Ref // the encoded cold fields in the arena, or 0
 
 	next, prev slot   // links in its lane if pending, or in its session's leases if running
 	owner      uint32 // its lane if pending, or its index in the session table if running

@@ -112,7 +112,7 @@ type Task struct {
 // Task returns a copy of a live task, or of one that has finished but is not yet in the state file.
 // If it returns false, the task may still be in the history on disk.
 func (v View) Task(id ID) (Task, bool) {
-	if s := v.m.index.get(id); s != 0 {
+	if s := v.m.index.Get(id); s != 0 {
 		return v.view(v.m.tasks.At(s)), true
 	}
 	ref, ok := v.m.recent.get(id)
@@ -129,7 +129,7 @@ func (v View) view(r *record) Task {
 	v.outline(&t, r)
 	switch {
 	case r.payload != 0:
-		t.Payload = slices.Clone(v.m.arena.get(r.payload, int(r.payloadLen)))
+		t.Payload = slices.Clone(v.m.arena.Get(r.payload, int(r.payloadLen)))
 	case r.payloadLen > 0:
 		t.PayloadOnDisk = true
 	}
@@ -202,7 +202,7 @@ func (t *Task) fill(c *cold) {
 
 // LeaseOf returns the session and the token of a running task.
 func (v View) LeaseOf(id ID) (session, token uint64, ok bool) {
-	s := v.m.index.get(id)
+	s := v.m.index.Get(id)
 	if s == 0 {
 		return 0, 0, false
 	}
@@ -215,7 +215,7 @@ func (v View) LeaseOf(id ID) (session, token uint64, ok bool) {
 
 // LiveQueue returns the queue of a live task, or "" if there is none with the ID.
 func (v View) LiveQueue(id ID) string {
-	if s := v.m.index.get(id); s != 0 {
+	if s := v.m.index.Get(id); s != 0 {
 		return v.m.queueOf(v.m.tasks.At(s)).name
 	}
 	return ""
@@ -235,7 +235,7 @@ func (t *Task) Work() Work {
 
 // LiveWork returns the Work of a live task, or the zero value if there is none with the ID.
 func (v View) LiveWork(id ID) Work {
-	s := v.m.index.get(id)
+	s := v.m.index.Get(id)
 	if s == 0 {
 		return Work{}
 	}

@@ -85,7 +85,7 @@ func (m *Machine) rewindTasks() bool {
 		return true
 	}
 	lastCorrected := ID(keyNumber(m.timeRewind.cursor))
-	return m.index.between(lastCorrected, 0 /* below */, false /* backwards */, correct)
+	return m.index.Between(lastCorrected, 0 /* below */, false /* backwards */, correct)
 }
 
 // rewindTask corrects one live task, and then sets its unique window from the new times.

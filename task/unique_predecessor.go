@@ -85,7 +85,7 @@ func (m *Machine) unendedSlot(id ID) slot {
 	if id == 0 {
 		return 0
 	}
-	slot := m.index.get(id)
+	slot := m.index.Get(id)
 	if slot == 0 || m.tasks.At(slot).state == DeadLetter {
 		return 0
 	}

@@ -40,13 +40,13 @@ func (t *workflowTable) mayHaveDeadSteps(m *Machine, parent ID) *workflow {
 // that are dead letters for a failed dependency. It returns false if the budget is used up first.
 func (t *workflowTable) cancelDeadSteps(m *Machine, ended cascade) (complete bool) {
 	w := t.mayHaveDeadSteps(m, ended.parent)
-	if w == nil || m.index.get(ended.parent) != 0 {
+	if w == nil || m.index.Get(ended.parent) != 0 {
 		return true
 	}
 
 	unseen := m.parents.byID[ended.parent].children
 	for id := ended.parent + 1; id < w.endID() && unseen > 0; id++ {
-		slot := m.index.get(id)
+		slot := m.index.Get(id)
 		if slot == 0 {
 			continue
 		}

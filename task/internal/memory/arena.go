@@ -1,29 +1,29 @@
-package task
+package memory
 
 import (
 	"encoding/binary"
 	"math/bits"
 )
 
-// ref locates an item in an arena by class, chunk and item number. The zero value refers to nothing.
-type ref uint64
+// Ref locates an item in an arena by class, chunk and item number. The zero value refers to nothing.
+type Ref uint64
 
 const (
 	refItemBits  = 20
 	refChunkBits = 32
 )
 
-func makeRef(class int, chunk, item uint32) ref {
-	return ref(class+1)<<(refChunkBits+refItemBits) | ref(chunk)<<refItemBits | ref(item)
+func makeRef(class int, chunk, item uint32) Ref {
+	return Ref(class+1)<<(refChunkBits+refItemBits) | Ref(chunk)<<refItemBits | Ref(item)
 }
 
-func (f ref) split() (class int, chunk, item uint32) {
+func (f Ref) split() (class int, chunk, item uint32) {
 	return int(f>>(refChunkBits+refItemBits)) - 1, uint32(f >> refItemBits), uint32(f) & (1<<refItemBits - 1)
 }
 
-// arena stores many small byte strings in a few large blocks, grouped by size class, so that the
+// Arena stores many small byte strings in a few large blocks, grouped by size class, so that the
 // garbage collector sees only the blocks. Empty blocks are freed.
-type arena struct {
+type Arena struct {
 	classes [arenaClasses]arenaClass
 }
 
@@ -64,14 +64,15 @@ func classSize(class int) int {
 	return (c%8 + 9) << (c/8 + 5)
 }
 
-// put stores a copy of v, which must have 1 byte to 2 MiB, and returns its location.
-func (a *arena) put(v []byte) ref {
-	f, b := a.alloc(len(v))
+// Put stores a copy of v, which must have 1 byte to 2 MiB, and returns its location.
+func (a *Arena) Put(v []byte) Ref {
+	f, b := a.Alloc(len(v))
 	copy(b, v)
 	return f
 }
 
-func (a *arena) alloc(n int) (ref, []byte) {
+// Alloc returns a new item of n bytes, with undefined contents.
+func (a *Arena) Alloc(n int) (Ref, []byte) {
 	class := classOf(n)
 	size := classSize(class)
 	c := &a.classes[class]
@@ -120,14 +121,15 @@ func (ch *arenaChunk) take(size int) (uint32, bool) {
 	return 0, false
 }
 
-// get returns the first n bytes of the item f. They are valid until the item is released.
-func (a *arena) get(f ref, n int) []byte {
+// Get returns the first n bytes of the item f. They are valid until the item is released.
+func (a *Arena) Get(f Ref, n int) []byte {
 	class, k, item := f.split()
 	size := classSize(class)
 	return a.classes[class].chunks[k].block[int(item)*size:][:n:n]
 }
 
-func (a *arena) release(f ref) {
+// Release frees an item.
+func (a *Arena) Release(f Ref) {
 	class, k, item := f.split()
 	size := classSize(class)
 	c := &a.classes[class]
@@ -161,8 +163,11 @@ func (c *arenaClass) drop(k uint32) {
 	c.vacant = append(c.vacant, k)
 }
 
-// size returns the capacity of the item f, which may exceed the length of the stored value.
-func (a *arena) size(f ref) int {
+// Size returns the capacity of the item, which may exceed the length of the stored value.
+func (f Ref) Size() int {
 	class, _, _ := f.split()
 	return classSize(class)
 }
+
+// SizeFor returns the capacity of the item that a value of n bytes gets.
+func SizeFor(n int) int { return classSize(classOf(n)) }

@@ -1,6 +1,9 @@
-package task
+package memory
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+)
 
 const (
 	// pageBits is the number of low bits of an ID that select its position in a page. The other
@@ -11,7 +14,7 @@ const (
 	blockPages = 1024
 )
 
-// index maps task IDs to slots, the positions of the tasks' records in memory, and iterates over
+// Index maps task IDs to slots, the positions of the tasks' records in memory, and iterates over
 // tasks in ID order. IDs are assigned sequentially, so the index is a sorted list of pages of 16
 // consecutive IDs, which takes about five bytes per task where IDs are dense. Pages are grouped
 // into blocks, so that a change moves the pages of at most one block, however many tasks there are.
@@ -23,7 +26,7 @@ const (
 //
 // A page that becomes empty stays until its block is compacted. The methods identify a page by two
 // indexes: b for its block, and i for the page within that block.
-type index struct {
+type Index[ID ~uint64] struct {
 	firsts []uint64 // the first base of each block, ascending
 	blocks []*indexBlock
 }
@@ -37,13 +40,13 @@ type indexBlock struct {
 
 // indexPage has the slots of pageSize consecutive IDs.
 type indexPage struct {
-	slots [pageSize]slot // 0 for an ID without a live task
-	used  uint32         // the number of slots that are not 0
+	slots [pageSize]uint32 // 0 for an ID without a live task
+	used  uint32           // the number of slots that are not 0
 }
 
 // seek locates the first page at or after base. It returns the block's index, the page's index in
 // that block, and whether the page for base exists. The page's index may equal the block's length.
-func (x *index) seek(base uint64) (b, i int, found bool) {
+func (x *Index[ID]) seek(base uint64) (b, i int, found bool) {
 	if len(x.blocks) == 0 || base < x.firsts[0] {
 		return 0, 0, false
 	}
@@ -60,7 +63,7 @@ func (x *index) seek(base uint64) (b, i int, found bool) {
 	return b, i, found
 }
 
-// seek is index.seek within one block. Pages are usually contiguous, so it tries the offset from
+// seek is Index.seek within one block. Pages are usually contiguous, so it tries the offset from
 // each end before a binary search.
 func (k *indexBlock) seek(base uint64) (int, bool) {
 	count := uint64(len(k.bases))
@@ -78,8 +81,8 @@ func (k *indexBlock) seek(base uint64) (int, bool) {
 	return slices.BinarySearch(k.bases, base)
 }
 
-// get returns the slot of a task, or 0 if the task is not live.
-func (x *index) get(id ID) slot {
+// Get returns the slot of a task, or 0 if the task is not live.
+func (x *Index[ID]) Get(id ID) uint32 {
 	b, i, found := x.seek(uint64(id) >> pageBits)
 	if !found {
 		return 0
@@ -87,8 +90,8 @@ func (x *index) get(id ID) slot {
 	return x.blocks[b].pages[i].slots[id&(pageSize-1)]
 }
 
-// put adds a task, which must not be in the index.
-func (x *index) put(id ID, slot slot) {
+// Put adds a task, which must not be in the index.
+func (x *Index[ID]) Put(id ID, slot uint32) {
 	base := uint64(id) >> pageBits
 	b, i, found := x.seek(base)
 	if !found {
@@ -106,7 +109,7 @@ func (x *index) put(id ID, slot slot) {
 
 // insert adds an empty page at the position that seek returned, and returns the page's final
 // position.
-func (x *index) insert(b, i int, base uint64) (int, int) {
+func (x *Index[ID]) insert(b, i int, base uint64) (int, int) {
 	switch {
 	case len(x.blocks) == 0:
 		x.insertBlock(0, &indexBlock{})
@@ -131,7 +134,7 @@ func (x *index) insert(b, i int, base uint64) (int, int) {
 
 // relieve frees space in a full block by dropping its empty pages or, if there are none, by
 // splitting it.
-func (x *index) relieve(b int) {
+func (x *Index[ID]) relieve(b int) {
 	block := x.blocks[b]
 	end := blockPages
 	if block.empty == 0 {
@@ -145,7 +148,7 @@ func (x *index) relieve(b int) {
 
 // insertBlock inserts a block at index b. If the block is empty, the caller sets firsts[b] when it
 // adds a page.
-func (x *index) insertBlock(b int, block *indexBlock) {
+func (x *Index[ID]) insertBlock(b int, block *indexBlock) {
 	first := uint64(0)
 	if len(block.bases) > 0 {
 		first = block.bases[0]
@@ -154,7 +157,7 @@ func (x *index) insertBlock(b int, block *indexBlock) {
 	x.firsts = slices.Insert(x.firsts, b, first)
 }
 
-func (x *index) deleteBlock(b int) {
+func (x *Index[ID]) deleteBlock(b int) {
 	x.blocks = slices.Delete(x.blocks, b, b+1)
 	x.firsts = slices.Delete(x.firsts, b, b+1)
 }
@@ -175,8 +178,8 @@ func newIndexBlock(bases []uint64, pages []indexPage) *indexBlock {
 // create and empty pages there.
 const spareEmpty = 64
 
-// remove removes a task, and compacts its block once most of the block's pages are empty.
-func (x *index) remove(id ID) {
+// Remove removes a task, and compacts its block once most of the block's pages are empty.
+func (x *Index[ID]) Remove(id ID) {
 	b, i, found := x.seek(uint64(id) >> pageBits)
 	if !found {
 		return
@@ -199,7 +202,7 @@ func (x *index) remove(id ID) {
 }
 
 // compact drops a block's empty pages, and merges it into the previous block if both are small.
-func (x *index) compact(b int) {
+func (x *Index[ID]) compact(b int) {
 	block := newIndexBlock(x.blocks[b].bases, x.blocks[b].pages)
 	merges := b > 0 && len(x.blocks[b-1].pages)+len(block.pages) <= blockPages/2
 
@@ -217,16 +220,16 @@ func (x *index) compact(b int) {
 	}
 }
 
-// after calls fn for every task with an ID greater than id, in ascending order, until fn returns
+// After calls fn for every task with an ID greater than id, in ascending order, until fn returns
 // false.
-func (x *index) after(id ID, fn func(slot) bool) {
-	x.between(id, 0 /* below */, false /* backwards */, func(_ ID, s slot) bool { return fn(s) })
+func (x *Index[ID]) After(id ID, fn func(uint32) bool) {
+	x.Between(id, 0 /* below */, false /* backwards */, func(_ ID, s uint32) bool { return fn(s) })
 }
 
-// between calls fn for every task with an ID strictly between above and below, in ascending or
+// Between calls fn for every task with an ID strictly between above and below, in ascending or
 // descending order, until fn returns false. If below is 0, there is no upper bound. It reports
 // whether it visited the whole range.
-func (x *index) between(above, below ID, backwards bool, fn func(ID, slot) bool) bool {
+func (x *Index[ID]) Between(above, below ID, backwards bool, fn func(ID, uint32) bool) bool {
 	if above == ^ID(0) || len(x.blocks) == 0 {
 		return true
 	}
@@ -274,10 +277,49 @@ func (x *index) between(above, below ID, backwards bool, fn func(ID, slot) bool)
 }
 
 // seekBackwards locates the last page at or before base. The page's index is -1 if there is none.
-func (x *index) seekBackwards(base uint64) (b, i int) {
+func (x *Index[ID]) seekBackwards(base uint64) (b, i int) {
 	b, i, found := x.seek(base)
 	if !found {
 		i--
 	}
 	return b, i
+}
+
+// Check verifies the order of the pages, and the counts that pages and blocks keep.
+func (x *Index[ID]) Check() error {
+	var lastBase uint64
+	for b, block := range x.blocks {
+		if len(block.pages) == 0 || x.firsts[b] != block.bases[0] {
+			return fmt.Errorf("block %d doesn't begin where it says", b)
+		}
+
+		empty := 0
+		for i, base := range block.bases {
+			if isFirst := b == 0 && i == 0; !isFirst && base <= lastBase {
+				return fmt.Errorf("page %d of block %d is out of order", i, b)
+			}
+			lastBase = base
+
+			page := &block.pages[i]
+			if used := page.recount(); used != page.used {
+				return fmt.Errorf("page %d of block %d counts %d tasks, but has %d", i, b, page.used, used)
+			}
+			if page.used == 0 {
+				empty++
+			}
+		}
+		if empty != block.empty {
+			return fmt.Errorf("block %d counts %d empty pages, but has %d", b, block.empty, empty)
+		}
+	}
+	return nil
+}
+
+func (p *indexPage) recount() (used uint32) {
+	for _, slot := range p.slots {
+		if slot != 0 {
+			used++
+		}
+	}
+	return used
 }
