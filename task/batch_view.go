@@ -212,7 +212,7 @@ func (v View) HistoryRange(queue *Queue, batch ID) (from, before uint64) {
 // holdsAllResults reports whether a batch is certain to have a hold for each finished member. One
 // from before levelBatchResults is not. The state records only when it reached a later level.
 func (v View) holdsAllResults(batch *batch) bool {
-	isRecent := v.m.level >= levelCutErrors && batch.created >= v.m.cutsAfter
+	isRecent := batch.created >= v.m.cutsAfter
 	return isRecent && (len(batch.holds) > 0 || batch.counts.Completed+batch.counts.Cancelled == 0)
 }
 

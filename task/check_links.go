@@ -190,22 +190,6 @@ func (c *checker) dependency(child *record, parent ID) {
 	}
 }
 
-// missedParentEnd reports whether parent has ended, and nothing will notify the waiting child.
-func (m *Machine) missedParentEnd(parent ID, child *record) bool {
-	slot := m.index.Get(parent)
-	ended := slot == 0 || m.tasks.At(slot).state == DeadLetter
-	return ended && !m.cascadePending(parent, child)
-}
-
-// cascadePending reports whether a pending cascade will notify child that parent has ended. A
-// cascade is the deferred notification of a parent's children. It covers only the children that
-// were already waiting when the parent ended.
-func (m *Machine) cascadePending(parent ID, child *record) bool {
-	return slices.ContainsFunc(m.cascades, func(pending cascade) bool {
-		return pending.parent == parent && m.waitsSince(child) < pending.below
-	})
-}
-
 // parents checks the outcomes that are kept for tasks that depend on them.
 func (c *checker) parents() {
 	m := c.m

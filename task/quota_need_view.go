@@ -63,12 +63,6 @@ type QuotaNeed struct {
 	templates []*NewTask
 }
 
-// refusedQueue marks a placeholder for a task that a quota has refused. The leader does not remove
-// such a task from its command, but replaces it with an empty task in this queue. No real queue has
-// this name, so Apply refuses the placeholder. The command thus still has a result for each task,
-// and a retry gets the same results.
-const refusedQueue = "*"
-
 // Refuse changes the command so that it refuses only this part. It returns false if the command can
 // only be refused as a whole.
 func (d *QuotaNeed) Refuse(refusal *QuotaError) bool {

@@ -17,8 +17,6 @@ import (
 var mayUseOldGates = []string{
 	"raftfsm/flusher.go",           // writes the entries that precede the raise
 	"raftfsm/offline/recover.go",   // writes entries for a stopped member
-	"task.Machine.HistoryLimit",    // Apply calls it
-	"task.Machine.Kept",            // a restore entry calls it
 	"task.Machine.PrepareRecovery", // runs on the state of a stopped member
 	"task.Machine.PrepareRestore",  // runs on the state of a backup
 }
@@ -29,7 +27,7 @@ var (
 )
 
 // OldGates checks that only Apply knows the feature levels up to task.MinLevel, at which every serving cluster is. Outside package task,
-// no code may name a gate of such a level or compare a feature level with its number. Inside, no exported function may name such a gate.
+// no code may name a gate of such a level or compare a feature level with its number. Inside, no query or exported function may name one.
 // Tests are exempt.
 func OldGates(packages []Package) ([]string, error) {
 	files := map[string][]source{} // by package, relative to the module
@@ -53,7 +51,7 @@ func OldGates(packages []Package) ([]string, error) {
 				continue
 			}
 			for _, decl := range s.file.Decls {
-				if function, ok := decl.(*ast.FuncDecl); ok && (rel != "task" || isOutsideApply(function)) {
+				if function, ok := decl.(*ast.FuncDecl); ok && (rel != "task" || isQueryFile(filepath.Base(s.path)) || isOutsideApply(function)) {
 					broken = append(broken, s.oldGates(function, known)...)
 				}
 			}

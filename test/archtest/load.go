@@ -17,6 +17,7 @@ type Package struct {
 	ImportPath   string
 	Name         string
 	Dir          string
+	Export       string // the file with its compiled types, if it was listed with -export
 	GoFiles      []string
 	TestGoFiles  []string
 	XTestGoFiles []string
@@ -39,7 +40,7 @@ func Load(dir string) ([]Package, error) {
 
 // list runs go list with the given flags and patterns.
 func list(dir string, env []string, args ...string) ([]Package, error) {
-	const fields = "ImportPath,Name,Dir,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports,Deps,ImportMap,Module,Error"
+	const fields = "ImportPath,Name,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports,Deps,ImportMap,Module,Error"
 	var stderr bytes.Buffer
 	command := exec.Command("go", append([]string{"list", "-e", "-json=" + fields}, args...)...)
 	command.Dir, command.Env, command.Stderr = dir, env, &stderr

@@ -53,7 +53,7 @@ func TypeCheck(dir, platform string, patterns ...string) ([]string, error) {
 			files = append(files, file)
 		}
 		config := types.Config{
-			Importer: importer{checked, p.ImportMap}, Sizes: types.SizesFor("gc", arch), IgnoreFuncBodies: p.Module == nil || !p.Module.Main,
+			Importer: checkedImporter{checked, p.ImportMap}, Sizes: types.SizesFor("gc", arch), IgnoreFuncBodies: p.Module == nil || !p.Module.Main,
 			Error: func(err error) { broken = append(broken, err.Error()) },
 		}
 		checked[p.ImportPath], _ = config.Check(p.ImportPath, set, files, nil) // config.Error has received the errors
@@ -61,13 +61,13 @@ func TypeCheck(dir, platform string, patterns ...string) ([]string, error) {
 	return broken, nil
 }
 
-// importer resolves the imports of one package to packages that have been checked.
-type importer struct {
+// checkedImporter resolves the imports of one package to packages that have been checked.
+type checkedImporter struct {
 	checked  map[string]*types.Package
 	vendored map[string]string
 }
 
-func (i importer) Import(path string) (*types.Package, error) {
+func (i checkedImporter) Import(path string) (*types.Package, error) {
 	if p := i.checked[cmp.Or(i.vendored[path], path)]; p != nil {
 		return p, nil
 	}

@@ -19,7 +19,7 @@ func load(t *testing.T, dir string) []Package {
 func check(t *testing.T, packages []Package) []string {
 	t.Helper()
 	broken := append(Imports(packages), Links(packages)...)
-	for _, source := range []func([]Package) ([]string, error){Purity, Smells, OldGates, Suggestions} {
+	for _, source := range []func([]Package) ([]string, error){Purity, Smells, OldGates, Readers, Suggestions} {
 		found, err := source(packages)
 		if err != nil {
 			t.Fatal(err)
@@ -34,7 +34,11 @@ func TestModule(t *testing.T) {
 	if len(packages) < 5 {
 		t.Fatalf("only %d packages were found", len(packages))
 	}
-	for _, broken := range check(t, packages) {
+	core, err := Core(packages, subjects)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, broken := range append(check(t, packages), core...) {
 		t.Error(broken)
 	}
 }
@@ -69,9 +73,16 @@ func TestEveryRuleCanFail(t *testing.T) {
 		"level.go:9:19: task.LevelOld: every cluster has reached this level",
 		"level.go:10:19: levelOwn: every cluster",
 		"level.go:11:19: 2: every cluster",
+		"reader.go:6:18: task.Machine: the API gets only a task.View",
+		"level_view.go:3:46: LevelOld: every cluster",
 		"level.go:13:61: level2: every cluster",
 	}
-	found := check(t, load(t, filepath.Join("testdata", "planted")))
+	expectViolations(t, check(t, load(t, filepath.Join("testdata", "planted"))), want)
+}
+
+// expectViolations checks that each wanted text is in exactly one violation, and that there are no others.
+func expectViolations(t *testing.T, found, want []string) {
+	t.Helper()
 	for _, w := range want {
 		matches := 0
 		for _, f := range found {

@@ -1,0 +1,3 @@
+package heap
+
+type Ordered interface{ Before() bool }

@@ -1,0 +1,3 @@
+package task
+
+func query(level int) bool { return level >= LevelOld }
