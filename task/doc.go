@@ -12,9 +12,11 @@
 // The package does no persistence. Freeze, Capture and Committed expose changes as a Checkpoint,
 // and a Loader rebuilds a machine from stored records.
 //
-// README.md lists the files by subject. Two rules hold across subjects: one function changes a
-// task's state, by the transition table, and the state time never decreases, except in a rewind,
-// which corrects the stored times.
+// Machine has the rules, and only the state's owner holds one. Readers get a View, which has the
+// queries. README.md lists the files by subject, and says which changes need a feature level.
+//
+// Two rules hold across subjects: one function changes a task's state, by the transition table, and
+// the state time never decreases, except in a rewind, which corrects the stored times.
 //
 // # A task in memory
 //
@@ -33,7 +35,9 @@
 //
 // # Shared mechanisms
 //
-// A subject keeps its state in a field of Machine, and connects to the rest as follows:
+// A subject, such as batches, keeps its state in a type of its own, which is a field of Machine. Its
+// rules are methods of that type or of its records, and take the machine as an argument. Only its
+// own files touch its fields. It connects to the rest as follows:
 //
 //   - Each of its commands implements Command, and has a row in commandTypes.
 //   - Each kind of record has a row in recordKinds, which serves loading, checkpoints, the state

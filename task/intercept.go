@@ -18,7 +18,7 @@ func (m *Machine) predictIDs(c Command) (ids uint64, exact bool) {
 	return uint64(made.tasks + made.otherIDs), ok && p.isPredictable(m)
 }
 
-// predictable is a command whose Footprint can be exact.
+// predictable is a command for which predictIDs can be exact.
 type predictable interface{ isPredictable(m *Machine) bool }
 
 // alwaysAccepts reports whether a new task is accepted regardless of the other tasks.
@@ -38,8 +38,8 @@ func (m *Machine) isIndependent(id ID) bool {
 }
 
 // Skip consumes the IDs that a command would have assigned, so that later commands assign the same
-// IDs as if it had been applied. It is meant for an Interceptor, and reports whether the command's
-// Footprint is exact.
+// IDs as if it had been applied. It is meant for an Interceptor, and reports whether the prediction
+// of those IDs is exact.
 func (m *Machine) Skip(c Command) (exact bool) {
 	ids, exact := m.predictIDs(c)
 	m.nextID += ID(ids)

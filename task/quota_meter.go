@@ -268,7 +268,7 @@ func (a *account) add(use QuotaUse) {
 	addUse(a.quotas, use)
 }
 
-// quotaTable.add attaches a new quota to the accounts that it covers, and adds what is already metered to
+// addQuota attaches a new quota to the accounts that it covers, and adds what is already metered to
 // its use.
 func (t *meter) addQuota(quota *Quota) {
 	t.wanted = meterAll
@@ -285,7 +285,7 @@ func (t *meter) addQuota(quota *Quota) {
 	}
 }
 
-// quotaTable.remove detaches a quota from all accounts.
+// removeQuota detaches a quota from all accounts.
 func (t *meter) removeQuota(quota *Quota) {
 	for _, account := range t.accounts {
 		if account != nil {

@@ -68,7 +68,7 @@ type recordKind struct {
 	// keyed means that the records are identified by recordKey.key. The others are identified by
 	// recordKey.id, stored in eight bytes.
 	keyed bool
-	// load reads one record of the state file. The kinds are loaded in the order of the table.
+	// load reads one record of the state file. The kinds are loaded in the order of their values.
 	load func(l *Loader, key, value []byte) error
 	// encode appends the current version of a record that dirtySet has marked. It returns nil if
 	// the record was deleted.
@@ -86,7 +86,7 @@ type recordKind struct {
 	busy func(m *Machine) bool
 	next func(m *Machine) (Time, bool)
 	// expire handles the deadlines that have passed. It runs before the commands of every entry, in
-	// the order of the table. It must bound its work, and a new kind must do nothing during a
+	// the order of the kinds. It must bound its work, and a new kind must do nothing during a
 	// rewind.
 	expire func(m *Machine)
 
@@ -99,8 +99,8 @@ type recordKind struct {
 	checks []func(*checker)
 }
 
-// recordKinds has one row for each kind of record. Model a new row on that of KindHold, which
-// leaves the logic to the methods of one type, holdTable.
+// recordKinds has one row for each kind of record. A subject with its own type declares its row in
+// its own files. Model a new one on holdRecords, which leaves the logic to the methods of holdTable.
 var recordKinds = [kindEnd]recordKind{
 	liveTasks: {
 		hash: hashLiveTasks,
@@ -254,14 +254,6 @@ var recordKinds = [kindEnd]recordKind{
 		checks: []func(*checker){(*checker).sticky},
 	},
 
-	KindSchedule: scheduleRecords,
-
-	KindScheduleState: scheduleStateRecords,
-
-	KindScheduleLedger: ledgerRecords,
-
-	KindOperation: operationRecords,
-
 	KindParent: {
 		load: (*Loader).parent,
 		encode: func(m *Machine, b []byte, k recordKey) []byte {
@@ -275,12 +267,6 @@ var recordKinds = [kindEnd]recordKind{
 		checks: []func(*checker){(*checker).parents},
 	},
 
-	KindWorkflow: workflowRecords,
-
-	KindBatch: batchRecords,
-
-	KindImport: importRecords,
-
 	KindArchived: {
 		load: func(l *Loader, key, value []byte) error {
 			return l.m.readArchived(storedID(key), value)
@@ -288,16 +274,6 @@ var recordKinds = [kindEnd]recordKind{
 		encode: encodeArchived,
 		hash:   (*Machine).hashArchived,
 	},
-
-	KindDocument: documentRecords,
-
-	KindAudit: auditRecords,
-
-	KindJournalValue: journalValueRecords,
-
-	KindHold: holdRecords,
-
-	KindBreaker: breakerRecords,
 
 	KindLostSession: {
 		load: func(l *Loader, key, value []byte) error {
@@ -314,4 +290,17 @@ var recordKinds = [kindEnd]recordKind{
 		},
 		checks: []func(*checker){(*checker).lostSessions},
 	},
+
+	KindSchedule:       scheduleRecords,
+	KindScheduleState:  scheduleStateRecords,
+	KindScheduleLedger: ledgerRecords,
+	KindOperation:      operationRecords,
+	KindWorkflow:       workflowRecords,
+	KindBatch:          batchRecords,
+	KindImport:         importRecords,
+	KindDocument:       documentRecords,
+	KindAudit:          auditRecords,
+	KindJournalValue:   journalValueRecords,
+	KindHold:           holdRecords,
+	KindBreaker:        breakerRecords,
 }
