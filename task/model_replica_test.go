@@ -179,6 +179,11 @@ func (r *replica) task(want task.Task) (task.Task, bool, error) {
 	if !ok {
 		return t, false, nil
 	}
+	if t.LacksValues() { // a checkpoint may have moved them to the history, and not yet told the machine
+		if stored, moved, err := r.disk.finished(t.QueueNumber, t.HistorySequence); moved || err != nil {
+			return stored, moved, err
+		}
+	}
 	t, err := r.hydrate(t)
 	return t, true, err
 }
