@@ -14,9 +14,6 @@ import (
 // onceQueue has only tasks that allow one worker death.
 const onceQueue = mixedPrefix + "once"
 
-// startsOnceLevel is the feature level from which such a task starts once, however its lease ends.
-const startsOnceLevel = 14
-
 func (x *mixedLoad) enqueueOnce() {
 	request := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: onceQueue, MaxWorkerDeaths: 1}}}
 	_, _ = call(x.run, pb.NewTaskServiceClient(x.connTo(x.probed())).Enqueue, request)
@@ -81,7 +78,7 @@ func (s *onceSession) attempt(given *pb.LeasedTask) error {
 // cluster that replaces another may not know of an earlier start.
 func (s *onceSession) countStart(given *pb.LeasedTask) {
 	defer s.lock()()
-	if s.era != s.mixedLoad.era || given.GetFeatureLevel() < startsOnceLevel {
+	if s.era != s.mixedLoad.era {
 		return
 	}
 	if earlier, started := s.startedOnce[given.GetId()]; started && earlier.era == s.era {

@@ -130,8 +130,7 @@ func (x *orderLoad) read(conn grpc.ClientConnInterface, o *order, id string) (id
 
 	defer x.lock()()
 	for step, state := range states {
-		// At a held level, the server checks such a refund before it proposes the retry, which may have been before this read.
-		needless := step == refund && state == pb.Task_dead_letter && states[ship] == pb.Task_completed && x.heldLevel == 0
+		needless := step == refund && state == pb.Task_dead_letter && states[ship] == pb.Task_completed
 		if _, barred := o.barred[step]; !barred && (needless || state == pb.Task_completed) {
 			o.barred[step] = x.now()
 			x.counts[needlessRefund] += int(count(needless))
