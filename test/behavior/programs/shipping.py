@@ -9,7 +9,7 @@ from rowlock import RowlockError, default_client, steps, task
 
 
 @task(queue="labels", kind="label")
-def label(order) -> str:
+def label(order) -> str:  # type: ignore[no-untyped-def]  # the argument keeps its types without an annotation
     price = steps.run("price", lambda: {7: Decimal("1.50")})
     steps.sleep("replay", 0.01)
     return repr((order, price))
