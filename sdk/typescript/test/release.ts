@@ -9,7 +9,10 @@ import { buildSync } from "esbuild";
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const commit = readFileSync(`${root}.ci/released`, "utf8").trim().split(/\s/).at(-1);
 
-/** Resolves the last release's imports to the installed packages. Version 2 of @noble/ciphers requires the file extension. */
+/**
+ * Resolves the last release's imports to the installed packages, of which lossless-json is installed only for it. Version 2 of
+ * @noble/ciphers requires the file extension.
+ */
 export const dependencies = {
   nodePaths: ["node_modules"],
   alias: { "@noble/ciphers/chacha": "@noble/ciphers/chacha.js" },

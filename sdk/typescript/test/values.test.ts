@@ -47,6 +47,24 @@ describe("payloads", () => {
     assert.deepEqual((await client.enqueued())[0]?.payload, payload);
   });
 
+  it("keep whole numbers on both sides of 2^53, wherever they are in the text", async () => {
+    for (const n of [2 ** 53 - 1, 2n ** 53n, 10n ** 16n, -(2n ** 53n), 10n ** 400n, 2 ** 53, 0.1 + 0.2, -0]) {
+      for (const payload of [n, [n], { n, text: "12345678901234567890" }])
+        assert.deepEqual(await back(payload), payload);
+    }
+  });
+
+  it("keep a bigint an integer in a program that gives bigints a toJSON method", async (t) => {
+    Object.defineProperty(BigInt.prototype, "toJSON", { value: () => "a string", configurable: true });
+    t.after(() => Reflect.deleteProperty(BigInt.prototype, "toJSON"));
+    assert.deepEqual(await back({ id: 2n ** 64n }), { id: 2n ** 64n });
+  });
+
+  it("write a result's Date that toJSON returns as a string", async () => {
+    const ran = await runTask(task("day", () => ({ day: { toJSON: () => new Date(0) } })));
+    assert.deepEqual(ran.result, { day: "1970-01-01T00:00:00.000Z" });
+  });
+
   it("are JSON, text or bytes", async () => {
     assert.deepEqual(await back(new Uint8Array([0xff, 0x00])), new Uint8Array([0xff, 0x00]));
     assert.equal(await back("Dear Ada"), "Dear Ada");

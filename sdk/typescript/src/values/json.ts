@@ -1,9 +1,11 @@
 import { TextDecoder, types } from "node:util";
-import * as lossless from "lossless-json";
 import { messageOf, RowlockError } from "../errors.js";
 
-// Text that might hold an integer beyond 2^53 or a negative zero. Everything else takes the runtime's much faster built-in path.
+// Only text that might hold an integer beyond 2^53 needs a reviver, which makes JSON.parse many times slower. The second pattern is the
+// slower one, and excludes fractions, strings of digits and times in microseconds.
 const LONG_DIGITS = /\d{16}/;
+const LARGE_INTEGER = /(?<![\d."])(?:9\d{15}|\d{17})/;
+const INTEGER = /^-?\d+$/;
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 /** Reports whether JSON.stringify would write a number that parseJson reads as another value. */
@@ -11,11 +13,13 @@ export function needsExactForm(value: unknown): boolean {
   return Object.is(value, -0) || (Number.isInteger(value) && !Number.isSafeInteger(value));
 }
 
-const EXACT_FORM: lossless.NumberStringifier = {
-  test: needsExactForm,
+/** Returns what JSON.stringify must be given to write a value exactly. */
+function exactForm(value: unknown): unknown {
+  if (typeof value === "bigint") return JSON.rawJSON(String(value));
+  if (!needsExactForm(value)) return value;
   // The exponent tells a large `number` from a bigint with the same digits.
-  stringify: (value) => (value === 0 ? "-0" : (value as number).toExponential()),
-};
+  return JSON.rawJSON(value === 0 ? "-0" : (value as number).toExponential());
+}
 
 /** Reports whether JSON.stringify would call a value's toJSON method. */
 export function hasToJSON(value: unknown): value is { toJSON(key: string): unknown } {
@@ -31,7 +35,7 @@ export function hasMethods(value: object): boolean {
   return false;
 }
 
-/** Calls toJSON once and with the key, as JSON.stringify does. The library would omit the key, and call the result's toJSON too. */
+/** Calls toJSON once and with the key, as JSON.stringify does. Encoding the result calls no second toJSON, except a Date's. */
 export function callToJSON(key: string, value: unknown): unknown {
   const json = hasToJSON(value) ? value.toJSON(key) : value;
   return hasToJSON(json) && !types.isDate(json) ? { ...json, toJSON: undefined } : json;
@@ -43,18 +47,18 @@ export function callToJSON(key: string, value: unknown): unknown {
  */
 export function stringify(value: unknown, refuseLoss = false, onLoss?: (loss: Loss) => void): string | undefined {
   if (isPlain(value)) return JSON.stringify(value);
-  // The library would follow a cycle until the stack overflows, and write everything beside it at each level.
+  // The runtime's own error for a cycle does not give its whole path.
   const ancestors: unknown[] = [];
   const path: string[] = [];
-  function replace(this: unknown, key: string, field: unknown): unknown {
+  function replace(this: Record<string, unknown>, key: string, converted: unknown): unknown {
+    const field = this[key]; // as it was before its toJSON method was called
     const loss = onLoss && lossOf(field, this);
     if (loss) onLoss(loss);
-    if (typeof field !== "object" || field === null) {
-      if (refuseLoss && typeof field === "number") checkLoss(key, field);
-      return field;
-    }
-    const json = callToJSON(key, field);
-    if (refuseLoss) checkLoss(key, types.isDate(field) && json === null ? field : json);
+    // A bigint stays an integer even if the program has given bigints a toJSON method.
+    const json = typeof field === "object" ? converted : field;
+    if (refuseLoss) checkLoss(key, json === null && types.isDate(field) ? field : json);
+    if (typeof json !== "object" || json === null) return exactForm(json);
+    if (types.isDate(json)) return json.toJSON(); // another toJSON returned it, so it would be written as {}
     const depth = ancestors.lastIndexOf(this) + 1;
     while (ancestors.length > depth) ancestors.pop();
     path[depth] = key;
@@ -62,10 +66,10 @@ export function stringify(value: unknown, refuseLoss = false, onLoss?: (loss: Lo
     ancestors.push(json);
     return json;
   }
-  return lossless.stringify(value, replace, undefined, [EXACT_FORM]);
+  return JSON.stringify(value, replace);
 }
 
-/** Reports whether a value is data that the runtime's much faster JSON.stringify writes exactly. The depth limit ends cycles. */
+/** Reports whether a value is data that JSON.stringify writes exactly without a replacer, which is much faster. The depth limit ends cycles. */
 function isPlain(value: unknown, depth = 0): boolean {
   if (typeof value === "number") return Number.isFinite(value) && !needsExactForm(value);
   if (typeof value !== "object") return typeof value === "string" || typeof value === "boolean" || value === undefined;
@@ -104,10 +108,10 @@ function checkLoss(key: string, value: unknown): void {
 
 /** Like JSON.parse, but returns a bigint for an integer that a `number` cannot hold exactly. */
 export function parseJson(text: string): unknown {
-  if (!LONG_DIGITS.test(text)) return JSON.parse(text);
-  return lossless.parse(text, undefined, {
-    parseNumber: (n) => (lossless.isInteger(n) && !Number.isSafeInteger(Number(n)) ? BigInt(n) : Number(n)),
-    onDuplicateKey: ({ newValue }) => newValue,
+  if (!LONG_DIGITS.test(text) || !LARGE_INTEGER.test(text)) return JSON.parse(text);
+  return JSON.parse(text, (_key, value, { source }) => {
+    const isRounded = typeof value === "number" && !Number.isSafeInteger(value) && INTEGER.test(source as string);
+    return isRounded ? BigInt(source as string) : value;
   });
 }
 
