@@ -5,8 +5,10 @@ package jsonvalue
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
+	"errors"
 	"reflect"
 	"strconv"
 	"strings"
@@ -23,7 +25,7 @@ func Marshal(value any) ([]byte, error) {
 	// If an integer has the same digits as a float, both stay as they are.
 	floats := map[string]bool{}
 	integers := map[string]bool{}
-	walk(reflect.ValueOf(value), marshaler, func(v reflect.Value) bool {
+	walk(reflect.ValueOf(value), func(v reflect.Value) {
 		switch {
 		case v.CanFloat():
 			floats[strconv.FormatFloat(v.Float(), 'f', -1, v.Type().Bits())] = true
@@ -34,7 +36,6 @@ func Marshal(value any) ([]byte, error) {
 		case v.Type() == numberType:
 			integers[v.String()] = true
 		}
-		return false
 	})
 	return token.ReplaceAllFunc(data, func(text []byte) []byte {
 		if !floats[string(text)] || integers[string(text)] || !changesAsFloat(string(text)) {
@@ -48,26 +49,35 @@ func Marshal(value any) ([]byte, error) {
 // Unmarshal is json.Unmarshal, but it keeps large integers exact in an any. A type with its own
 // UnmarshalJSON method decides for itself.
 func Unmarshal(data []byte, target any) error {
-	needsCare := hasLongInteger(data, nil) && hasInterface(reflect.TypeOf(target))
-	if !needsCare || !json.Valid(data) {
-		return json.Unmarshal(data, target)
+	if hasLongInteger(data, nil) && hasInterface(reflect.TypeOf(target)) {
+		return jsonv2.Unmarshal(data, target, exactIntegers)
+	}
+	return json.Unmarshal(data, target)
+}
+
+// exactIntegers adds unmarshalNumber to the rules of json.Unmarshal.
+var exactIntegers = jsonv2.JoinOptions(
+	json.DefaultOptionsV1(),
+	jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(unmarshalNumber)),
+)
+
+// unmarshalNumber decodes a number into an empty interface, and leaves all else to json/v2. Its
+// target is not an *any, because that would not match a named type such as driver.Value.
+func unmarshalNumber(decoder *jsontext.Decoder, target any) error {
+	v := reflect.ValueOf(target).Elem()
+	if v.Kind() != reflect.Interface || v.NumMethod() > 0 || decoder.PeekKind() != '0' {
+		return errors.ErrUnsupported
+	}
+	if held := v.Elem(); held.Kind() == reflect.Pointer && !held.IsNil() {
+		return errors.ErrUnsupported // the number is decoded through the pointer
 	}
 
-	decoder := json.NewDecoder(bytes.NewReader(data))
-	decoder.UseNumber()
-	err := decoder.Decode(target)
-	walk(reflect.ValueOf(target), unmarshaler, func(v reflect.Value) bool {
-		if v.Kind() != reflect.Interface || !v.CanSet() || v.NumMethod() > 0 {
-			return false
-		}
-		text, ok := v.Interface().(json.Number)
-		if ok {
-			number, rangeErr := numberOf(text)
-			err = cmp.Or(err, rangeErr)
-			v.Set(reflect.ValueOf(number))
-		}
-		return ok
-	})
+	text, err := decoder.ReadValue()
+	if err != nil {
+		return err
+	}
+	number, err := numberOf(json.Number(text))
+	v.Set(reflect.ValueOf(number))
 	return err
 }
 

@@ -85,6 +85,23 @@ func TestIntegersAreExactAtAnyDepth(t *testing.T) {
 	}
 }
 
+func TestIntegersAreExactInAnyEmptyInterface(t *testing.T) {
+	type named any
+	var small int
+	var large any
+	got := struct {
+		Named                   named
+		Replaced, Small, Nested any
+	}{Replaced: "old", Small: &small, Nested: &large}
+	data := `{"Named":1234567890123456789,"Replaced":1234567890123456789,"Small":7,"Nested":1234567890123456789}`
+	if err := jsonvalue.Unmarshal([]byte(data), &got); err != nil {
+		t.Fatal(err)
+	}
+	if got.Named != id || got.Replaced != id || small != 7 || large != id {
+		t.Errorf("got %#v, with %v and %v behind its pointers", got, small, large)
+	}
+}
+
 func TestLargeFloatsStayFloats(t *testing.T) {
 	for want, value := range map[string]any{
 		`[4.611686018427388e+18,"\" 4611686018427388000"]`: []any{float64(1 << 62), `" 4611686018427388000`},

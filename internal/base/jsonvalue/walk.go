@@ -7,22 +7,23 @@ import (
 )
 
 var (
-	marshaler   = reflect.TypeFor[json.Marshaler]()
-	unmarshaler = reflect.TypeFor[json.Unmarshaler]()
-	numberType  = reflect.TypeFor[json.Number]()
+	marshaler  = reflect.TypeFor[json.Marshaler]()
+	numberType = reflect.TypeFor[json.Number]()
 )
 
-// walk calls visit for the parts of a value that encoding/json handles. It skips the types that
-// implement custom. visit reports whether it has replaced its argument.
-func walk(root reflect.Value, custom reflect.Type, visit func(reflect.Value) (replaced bool)) {
-	w := walker{custom: custom, visit: visit, seen: map[reference]bool{}}
+// walk calls visit for the parts of a value that encoding/json encodes, except those with a
+// MarshalJSON method.
+//
+// A marshal function of json/v2 could find the same parts, but only by encoding the value again.
+// That calls those methods twice, and one that drains an iterator would lose its data.
+func walk(root reflect.Value, visit func(reflect.Value)) {
+	w := walker{visit: visit, seen: map[reference]bool{}}
 	w.walk(root)
 }
 
 type walker struct {
-	custom reflect.Type
-	visit  func(reflect.Value) bool
-	seen   map[reference]bool // a field that JSON ignores can close a cycle
+	visit func(reflect.Value)
+	seen  map[reference]bool // a field that JSON ignores can close a cycle
 }
 
 // reference identifies a pointer, map or slice.
@@ -32,44 +33,35 @@ type reference struct {
 	length  int
 }
 
-// walk reports whether v itself was replaced.
-func (w *walker) walk(v reflect.Value) bool {
-	if !v.IsValid() || w.isCustom(v) || w.hasSeen(v) {
-		return false
+func (w *walker) walk(v reflect.Value) {
+	if !v.IsValid() || isMarshaler(v) || w.hasSeen(v) {
+		return
 	}
-	if w.visit(v) {
-		return true
-	}
+	w.visit(v)
 
-	replaced := false
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		w.walk(v.Elem())
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
-			replaced = w.walk(v.Index(i)) || replaced
+			w.walk(v.Index(i))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if isEncoded(v.Type().Field(i)) {
-				replaced = w.walk(v.Field(i)) || replaced
+				w.walk(v.Field(i))
 			}
 		}
 	case reflect.Map:
-		element := reflect.New(v.Type().Elem()).Elem() // those in the map cannot be set
-		for entry := v.MapRange(); v.CanInterface() && entry.Next(); {
-			element.SetIterValue(entry)
-			if w.walk(element) {
-				v.SetMapIndex(entry.Key(), element)
-			}
+		for _, element := range v.Seq2() {
+			w.walk(element)
 		}
 	default:
 	}
-	return replaced
 }
 
-func (w *walker) isCustom(v reflect.Value) bool {
-	return v.Type().Implements(w.custom) || (v.CanAddr() && v.Addr().Type().Implements(w.custom))
+func isMarshaler(v reflect.Value) bool {
+	return v.Type().Implements(marshaler) || (v.CanAddr() && v.Addr().Type().Implements(marshaler))
 }
 
 func (w *walker) hasSeen(v reflect.Value) bool {
