@@ -12,7 +12,8 @@ import (
 const version = "0.13.0"
 
 // Config has the fields of the root package's Config, which documents them. That package converts
-// its type to this one, so the compiler reports any difference.
+// its type to this one, so the compiler reports any difference. It cannot be an alias of this one,
+// because 'go doc' shows no fields for an alias.
 type Config struct {
 	Dir             string
 	Join            bool
