@@ -31,7 +31,7 @@ func deploy(ctx context.Context, old, next *rowlock.Server) error {
 }
 
 func run(ctx context.Context) error {
-	config := rowlock.Config{Dir: "data", Join: true, MaxFeatureLevel: 13}
+	config := rowlock.Config{Dir: "data", Join: true, MaxFeatureLevel: 14}
 	old, err := rowlock.Open(ctx, config)
 	if err != nil {
 		return err
