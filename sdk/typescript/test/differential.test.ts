@@ -86,17 +86,8 @@ const VALUES: unknown[] = [
   MANY_DATES,
   JSON.parse(`${"[".repeat(1010)}${"]".repeat(1010)}`),
 ];
-/** As results, these are dropped. */
-const DROPPED: unknown[] = [
-  new Map([[1, 2]]),
-  new Set([1]),
-  NaN,
-  Infinity,
-  new Date(NaN),
-  { toJSON: () => new Map([[1, 2]]) },
-];
 const LOSSY: unknown[] = [
-  ...DROPPED,
+  ...[new Map([[1, 2]]), new Set([1]), NaN, Infinity, new Date(NaN), { toJSON: () => new Map([[1, 2]]) }],
   ...[new Error("a"), /a/, Promise.resolve(), new ArrayBuffer(1), new Secret()],
   ...[new URLSearchParams("a=1"), Symbol("a")],
 ];
@@ -176,22 +167,13 @@ describe("a call that ran on the last release", () => {
       let delivered = 0;
       for (const [place, wrap] of Object.entries(PLACES)) {
         for (const value of [...VALUES, ...LOSSY]) {
-          const old = await deliver(use, wrap(value), released);
+          const want = await deliver(use, wrap(value), released);
           for (const producer of [released, CURRENT]) {
-            let want = old;
-            if (use === "result") {
-              if (DROPPED.includes(value)) want = { value: undefined };
-            } else if (producer === CURRENT) {
-              // A payload arrives as one with type hints did, or is refused if they do not fit.
-              want = await deliver("payload", wrap(value), released);
-              const hasNoRoom = use === "payload with 32 labels" && !isDeepStrictEqual(want, old);
-              if (hasNoRoom || value === MANY_DATES) want = undefined;
-            }
             const got = await deliver(use, wrap(value), producer, CURRENT);
             if (!isDeepStrictEqual(got, want))
               problems.push(`${inspect(value)} as ${place}: got ${inspect(got)}, want ${inspect(want)}`.slice(0, 200));
           }
-          if (old) delivered++;
+          if (want) delivered++;
         }
       }
       assert.deepEqual(problems, []);
