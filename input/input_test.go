@@ -235,6 +235,9 @@ func TestCheckJSON(t *testing.T) {
 		"{} // x":            "unexpected data after the JSON value: JSON does not allow comments, at character 4",
 		"{\"a\":\"\xfc\"}":   `not UTF-8: the byte 0xFC after "{\"a\":\"" belongs to another encoding`,
 		strings.Repeat("[", 10_001) + strings.Repeat("]", 10_001): "the JSON is nested too deeply",
+		strings.Repeat(`{"/":`, 10_001):                           "the JSON is nested too deeply",
+		strings.Repeat(`{"/":`, 9_999) + `1{`:                     "not JSON: a comma is missing before the {",
+		strings.Repeat("[", 10_000) + "x":                         "not JSON: x: strings and names require double quotes",
 	} {
 		if err := CheckJSON([]byte(text)); want == "" && err != nil || want != "" && (err == nil || !strings.HasPrefix(err.Error(), want)) {
 			t.Errorf("%.80s: %v, want %q", text, err, want)

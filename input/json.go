@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"encoding/json/jsontext"
-	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -16,14 +15,31 @@ import (
 // ErrCutOff means that a JSON value is truncated.
 var ErrCutOff = errors.New("incomplete JSON: unexpected end of input")
 
+const (
+	// maxJSONDepth is the deepest nesting that encoding/json accepts.
+	maxJSONDepth = 10_000
+	// jsonSpace has the characters that JSON allows between tokens.
+	jsonSpace = " \t\r\n"
+)
+
 // JSONError describes a syntax error in JSON text and its position.
 type JSONError struct {
 	Line      int // 1-based line number, or 0 if the text has only one line
 	Character int // 1-based position in the line
 	Problem   string
+	Malformed bool // the problem is in the value, not in its encoding or in what follows it
 }
 
 func (e *JSONError) Error() string {
+	if e.Malformed {
+		return "not JSON: " + e.Detail()
+	}
+	return e.Detail()
+}
+
+// Detail returns the problem and its position, for a message that already says that the text is not
+// JSON.
+func (e *JSONError) Detail() string {
 	if e.Line == 0 {
 		return fmt.Sprintf("%s, at character %d", e.Problem, e.Character)
 	}
@@ -31,7 +47,7 @@ func (e *JSONError) Error() string {
 }
 
 // jsonError returns a JSONError for the byte offset at.
-func jsonError(b []byte, at int, problem string) error {
+func jsonError(b []byte, at int, problem string) *JSONError {
 	e := &JSONError{Character: 1 + utf8.RuneCount(b[bytes.LastIndexByte(b[:at], '\n')+1:at]), Problem: problem}
 	if bytes.Contains(b, []byte("\n")) {
 		e.Line = 1 + bytes.Count(b[:at], []byte("\n"))
@@ -48,28 +64,36 @@ func CheckJSON(b []byte) error {
 	if json.Valid(b) {
 		return nil
 	}
+
 	// The offset of a json.SyntaxError can be inside the character that is wrong.
-	err := jsonv2.Unmarshal(b, new(jsontext.Value), json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false))
+	decoder := jsontext.NewDecoder(bytes.NewBuffer(b), json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false))
+	_, err := decoder.ReadValue()
+	if err == nil {
+		at := len(b) - len(bytes.TrimLeft(b[decoder.InputOffset():], jsonSpace))
+		return jsonError(b, at, "unexpected data after the JSON value: "+jsonHint(b, at))
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return ErrCutOff
+	}
 	syntax, ok := errors.AsType[*jsontext.SyntacticError](err)
 	if !ok {
 		return err
 	}
+
 	at := int(syntax.ByteOffset)
-	switch {
-	case strings.Contains(syntax.Err.Error(), "max depth"):
-		return errors.New("the JSON is nested too deeply: at most 10000 levels")
-	case errors.Is(err, io.ErrUnexpectedEOF):
-		return ErrCutOff
-	case strings.Contains(syntax.Err.Error(), "after top-level value"):
-		return jsonError(b, at, "unexpected data after the JSON value: "+jsonHint(b, at))
+	depth := strings.Count(string(syntax.JSONPointer), "/")
+	if depth >= maxJSONDepth && bytes.IndexAny(b[at:], "[{") == 0 {
+		return fmt.Errorf("the JSON is nested too deeply: at most %d levels", maxJSONDepth)
 	}
-	return jsonError(b, at, "not JSON: "+jsonHint(b, at))
+	malformed := jsonError(b, at, jsonHint(b, at))
+	malformed.Malformed = true
+	return malformed
 }
 
 // jsonHint describes the likely cause of a syntax error at the byte offset at.
 func jsonHint(b []byte, at int) string {
 	r, _ := utf8.DecodeRune(b[at:])
-	before := bytes.TrimRight(b[:at], " \t\r\n")
+	before := bytes.TrimRight(b[:at], jsonSpace)
 	switch {
 	case strings.ContainsRune("“”„‟«»‘’", r):
 		return fmt.Sprintf(`%c is a typographic quote: write "`, r)

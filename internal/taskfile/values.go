@@ -14,7 +14,9 @@ import (
 // a multi-line value gets the line on which it occurs.
 func InLine(number int, err error) error {
 	if syntax, ok := errors.AsType[*input.JSONError](err); ok && syntax.Line > 0 {
-		return &input.LineError{Line: number + syntax.Line - 1, Err: &input.JSONError{Character: syntax.Character, Problem: syntax.Problem}}
+		inLine := *syntax
+		inLine.Line = 0
+		return &input.LineError{Line: number + syntax.Line - 1, Err: &inLine}
 	}
 	return &input.LineError{Line: number, Err: err}
 }

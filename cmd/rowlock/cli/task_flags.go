@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -216,7 +217,7 @@ func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTas
 	t.task.UniqueWindowSeconds = t.uniqueWindow.Seconds()
 	t.task.DebounceMaxSeconds = t.debounceMax.Seconds()
 
-	if t.task.Payload, err = ReadPayload(p, t.payload, t.raw); err != nil {
+	if t.task.Payload, err = ReadPayload(p, "--payload", t.payload, t.raw); err != nil {
 		return nil, err
 	}
 	return &t.task, nil
@@ -241,10 +242,10 @@ func (t *TaskFlags) setGiveUpAndCost(flags *pflag.FlagSet) error {
 	return nil
 }
 
-// ReadPayload returns the payload that a --payload value specifies: JSON, @file, or - for stdin.
+// ReadPayload returns the payload that the value of a flag specifies: JSON, @file, or - for stdin.
 // raw disables JSON validation. It reads at most one byte more than the size limit, which is enough
 // to detect an oversized payload.
-func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
+func ReadPayload(p *Program, flag, text string, raw bool) ([]byte, error) {
 	var source io.Reader
 	switch {
 	case text == "":
@@ -256,15 +257,15 @@ func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
 	case text[0] == '@':
 		file, err := os.Open(text[1:])
 		if err != nil {
-			return nil, Usagef("--payload: %s", err)
+			return nil, Usagef("%s: %s", flag, err)
 		}
 		defer file.Close()
 		if info, err := file.Stat(); err == nil && info.IsDir() {
-			return nil, Usagef("--payload %s: a directory, not a file", text)
+			return nil, Usagef("%s %s: a directory, not a file", flag, text)
 		}
 		source = file
 	default:
-		return normalizeJSONPayload([]byte(text), "--payload")
+		return normalizeJSONPayload([]byte(text), flag)
 	}
 
 	payload, err := io.ReadAll(io.LimitReader(source, taskfile.MaxPayloadBytes+1))
@@ -280,7 +281,7 @@ func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
 	if raw {
 		return payload, nil
 	}
-	normalized, err := normalizeJSONPayload(payload, "--payload "+text)
+	normalized, err := normalizeJSONPayload(payload, flag+" "+text)
 	if err != nil && !strings.HasSuffix(strings.ToLower(text), ".json") {
 		return payload, nil // Stdin and files not named *.json can contain any bytes.
 	}
@@ -293,11 +294,14 @@ func normalizeJSONPayload(payload []byte, source string) ([]byte, error) {
 	if err == nil {
 		err = input.CheckJSON(text)
 	}
-	if err != nil {
-		return nil, Usagef("%s is not valid JSON (%s): fix it, or pass --raw to send it unchanged",
-			source, strings.TrimPrefix(err.Error(), "not JSON: "))
+	if err == nil {
+		return text, nil
 	}
-	return text, nil
+	problem := err.Error()
+	if syntax, ok := errors.AsType[*input.JSONError](err); ok {
+		problem = syntax.Detail()
+	}
+	return nil, Usagef("%s is not valid JSON (%s): fix it, or pass --raw to send it unchanged", source, problem)
 }
 
 // dependencyFlags specify dependencies on outcomes other than success, and what happens when a
