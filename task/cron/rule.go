@@ -2,6 +2,7 @@ package cron
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -131,8 +132,8 @@ func parseCalendar(text string, dialect task.ScheduleDialect, zone *time.Locatio
 
 	epoch := time.Unix(0, 0).UTC()
 	if fields.Next(epoch).IsZero() {
-		return nil, fieldErrorf("expression", "%q never fires: no matching day occurs within %d years",
-			text, searchYears)
+		problem := fmt.Sprintf("%q never fires: no matching day occurs within %d years", text, searchYears)
+		return nil, &FieldError{Field: "expression", Problem: problem, NeverFires: true}
 	}
 
 	allHours := fields.Hour&everyHour == everyHour

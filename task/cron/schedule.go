@@ -28,6 +28,8 @@ type Spec struct {
 type FieldError struct {
 	Field   string // expression, time_zone, jitter, start or end
 	Problem string
+	// NeverFires is set if the expression is well formed, but matches no day.
+	NeverFires bool
 }
 
 func (e *FieldError) Error() string { return e.Field + " " + e.Problem }
