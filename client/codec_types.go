@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/base64"
+	"encoding/json"
 	"maps"
 	"slices"
 	"strconv"
@@ -29,7 +30,7 @@ func encryptTypes(ctx context.Context, codec Codec, payload []byte, labels map[s
 	subject := PayloadSubject(protocol.TypesLabel)
 	hints, err := base64.StdEncoding.DecodeString(text)
 	switch {
-	case strings.Contains(text, `"]`), strings.Contains(text, `",`): // JSON with a key in a path
+	case err != nil && hintsNameKeys(text):
 		hints = []byte(text)
 	case err != nil, keyring.KeyID(hints) == "", keyring.KeyID(hints) == keyID:
 		return nil //nolint:nilerr // JSON without keys stays as it is
@@ -49,6 +50,14 @@ func encryptTypes(ctx context.Context, codec Codec, payload []byte, labels map[s
 		labels[typesLabel(i)] = string(part)
 	}
 	return nil
+}
+
+// hintsNameKeys reports whether a path in unencrypted type hints has an object's key, and not only
+// array indexes. Hints that cannot be parsed are assumed to.
+func hintsNameKeys(text string) bool {
+	// These types accept indexes, and the null that stands for any index.
+	var pathsByType map[string][][]*int
+	return json.Unmarshal([]byte(text), &pathsByType) != nil
 }
 
 // typesLabel returns the name of the label that holds the given part of the type hints.
