@@ -191,7 +191,7 @@ func fromError(err error) *Error {
 	if !ok {
 		s = status.FromContextError(err)
 	}
-	e := &Error{Code: s.Code(), Message: withSizeAdvice(s.Message())}
+	e := &Error{Code: s.Code(), Message: s.Message()}
 	for _, d := range s.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
@@ -214,7 +214,7 @@ func fromPart(s *rowlockv1.Status, existingID string) error {
 	if s == nil || s.GetCode() == int32(codes.OK) {
 		return nil
 	}
-	e := &Error{Code: codes.Code(s.GetCode()), Reason: s.GetReason(), Message: withSizeAdvice(s.GetMessage())}
+	e := &Error{Code: codes.Code(s.GetCode()), Reason: s.GetReason(), Message: s.GetMessage()}
 	if e.Code == codes.AlreadyExists {
 		e.ExistingID = existingID
 	}

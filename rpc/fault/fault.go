@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/rowlock/rowlock/internal/base/largevalue"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -58,8 +59,14 @@ func OverLimit(field string, size int, unit string, limit int, remedy string) er
 	return Invalid("%s has %d %s, but may have at most %d: %s", field, size, unit, limit, remedy)
 }
 
-// SplitRequest is the remedy for a limit on one request.
-const SplitRequest = "split the request"
+const (
+	// SplitRequest is the remedy for a limit on one request.
+	SplitRequest = "split the request"
+	// ShrinkRequest is the remedy for a request with too many bytes, which one value may account for.
+	ShrinkRequest = SplitRequest + "; see " + largevalue.Guide
+	// StoreElsewhere is the remedy for a limit on the size of payloads, results or other values.
+	StoreElsewhere = "store large values elsewhere and pass a reference; see " + largevalue.Guide
+)
 
 // NotFound returns an error for a resource that does not exist.
 func NotFound(format string, args ...any) error {

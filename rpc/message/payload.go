@@ -40,8 +40,7 @@ func bytesOrJSON(field string, data []byte, value *structpb.Value, limit int) ([
 	}
 
 	if len(data) > limit {
-		return nil, fault.OverLimit(field, len(data), "bytes", limit,
-			"store the data elsewhere and pass a reference")
+		return nil, fault.OverLimit(field, len(data), "bytes", limit, fault.StoreElsewhere)
 	}
 	return data, nil
 }

@@ -90,7 +90,7 @@ func component(rel string) string {
 	if rel == "internal/base/advice" { // a leaf that the server, the worker and the command line share
 		return "input"
 	}
-	if rel == "internal/base/largevalue" { // a leaf that the SDK and the command line share
+	if rel == "internal/base/largevalue" { // a leaf that the server, the SDK and the command line share
 		return "input"
 	}
 	if rel == "internal/base/outbound" { // a leaf that store, rpc and worker share

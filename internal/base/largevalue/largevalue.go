@@ -1,5 +1,5 @@
-// Package largevalue has what the SDK and the command line know about values that exceed the size
-// limit. A codec can store such a value elsewhere, and leave a reference in its place.
+// Package largevalue has what the servers, the SDK and the command line know about values that
+// exceed the size limit. A codec can store such a value elsewhere, and leave a reference in its place.
 // docs/INTERNALS.md specifies the format, and examples/largevalues has the codec.
 package largevalue
 

@@ -28,7 +28,7 @@ const (
 
 var (
 	errBodyTooLarge = fault.New(codes.InvalidArgument, "too_large",
-		"the request body is too large (limit %d bytes): %s", MaxBody, fault.SplitRequest)
+		"the request body is too large (limit %d bytes): %s", MaxBody, fault.ShrinkRequest)
 	errFormTooLarge = fault.New(codes.InvalidArgument, "too_large",
 		"the form is too large (limit %d bytes): send the fields as JSON", MaxHeader)
 )

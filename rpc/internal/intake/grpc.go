@@ -81,7 +81,7 @@ func (f *frameReader) next() error {
 func CheckSize(size int64) error {
 	if size > message.MaxMessage {
 		return fault.New(codes.InvalidArgument, "too_large",
-			"the request is too large (%d bytes as protobuf, limit %d bytes): %s", size, message.MaxMessage, fault.SplitRequest)
+			"the request is too large (%d bytes as protobuf, limit %d bytes): %s", size, message.MaxMessage, fault.ShrinkRequest)
 	}
 	return nil
 }

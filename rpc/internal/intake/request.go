@@ -65,7 +65,7 @@ func (r *Request) Release() {
 
 func tooLarge(limit int) error {
 	return fault.New(codes.InvalidArgument, "too_large",
-		"the request is too large (limit %d bytes for this method): %s", limit, fault.SplitRequest)
+		"the request is too large (limit %d bytes for this method): %s", limit, fault.ShrinkRequest)
 }
 
 // readAll reads up to limit bytes. The expected size, if positive, only keeps the last buffer from

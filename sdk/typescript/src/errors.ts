@@ -190,19 +190,10 @@ const CODES: Record<number, ErrorCode> = {
 /** The URL of the guide to large values. Size errors end with it. `make version` keeps it current. */
 export const LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.13.0/docs/guides/large-values.md";
 
-/** How the servers refuse large values. The remedy is a codec, of which they know nothing. */
-const TOO_LARGE = /: store (the data|large inputs) elsewhere|^the request (body )?is too large \(/;
-
-/** Returns the text of a server's error, with advice that the server cannot give. */
-function serverMessage(e: ApiError): string {
-  const message = e.message || e.status || "the server gave no reason";
-  return TOO_LARGE.test(message) ? `${message}; see ${LARGE_VALUES}` : message;
-}
-
 /** Converts a server's error, of a whole request or of one task. */
 export function errorOf(e: ApiError, extra: ErrorDetails = {}): RowlockError {
   const code = REASONS[e.reason ?? ""] ?? CODES[e.code ?? 13] ?? "internal";
-  return new RowlockError(code, serverMessage(e), {
+  return new RowlockError(code, e.message || e.status || "the server gave no reason", {
     reason: e.reason || undefined,
     existingId: code === "conflict" ? (extra.existingId ?? e.details?.task_id) : undefined,
     retryAfter: extra.retryAfter,
