@@ -17,7 +17,7 @@ import (
 const breakerOpen = "breaker_open"
 
 // withBreaker adds a waiting task's open breaker to the reasons for its state.
-func (e explainer) withBreaker(t *task.Task, reasons []*pb.Reason) []*pb.Reason {
+func (e explainer) withBreaker(t *task.Task, reasons []*Reason) []*Reason {
 	breaker, open := e.View.BreakerOn(t.ID)
 	if !open {
 		return reasons
@@ -26,16 +26,15 @@ func (e explainer) withBreaker(t *task.Task, reasons []*pb.Reason) []*pb.Reason 
 	if breaker.NextProbe != 0 {
 		probe = "the next probe may start at " + timeText(breaker.NextProbe)
 	}
-	text := "is waiting because " + e.breakerText(t.Queue, breaker) + "; " + probe
-	reason := &pb.Reason{Code: breakerOpen, Message: text + wayOut(t.Queue, breaker)}
+	reason := waiting(breakerOpen, "%s; %s%s", e.breakerText(t.Queue, breaker), probe, wayOut(t.Queue, breaker))
 
 	// Probes do not follow the queue's order, and the workers may be idle between them.
-	reasons = slices.DeleteFunc(reasons, func(r *pb.Reason) bool {
-		return r.GetCode() == waitsForTurn || (r.GetCode() == workersBusy && breaker.NextProbe != 0)
+	reasons = slices.DeleteFunc(reasons, func(r *Reason) bool {
+		return r.Code == waitsForTurn || (r.Code == workersBusy && breaker.NextProbe != 0)
 	})
 	if t.State == task.Pending {
 		for i, r := range reasons {
-			if r.GetCode() == workersBusy || r.GetCode() == "step_failing" { // less specific reasons
+			if r.Code == workersBusy || r.Code == "step_failing" { // less specific reasons
 				return slices.Insert(reasons, i, reason)
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
 )
@@ -84,7 +83,7 @@ func (e *Examiner) liveTask(id task.ID) *task.Task {
 // mainReason returns the main reason that ExplainTask gives for a live task. For a pending task, it
 // leaves out two reasons: the position in the queue, which is expensive to count, and an open
 // circuit breaker, which breaker.go judges separately.
-func (e *Examiner) mainReason(subject *task.Task) *pb.Reason {
+func (e *Examiner) mainReason(subject *task.Task) *Reason {
 	if _, suspended := e.View.Suspended(); suspended || subject.State != task.Pending {
 		return e.explain(subject)[0]
 	}
@@ -107,10 +106,7 @@ func (e *Examiner) mainReason(subject *task.Task) *pb.Reason {
 		return isolation
 	}
 
-	return &pb.Reason{
-		Code:    workersBusy,
-		Message: "is waiting because the workers of queue " + subject.Queue + " are at capacity",
-	}
+	return waiting(workersBusy, "the workers of queue %s are at capacity", subject.Queue)
 }
 
 // whyUnfinished says briefly why a task is unfinished. The task belongs to a run, which is the task,
@@ -123,22 +119,8 @@ func (e *Examiner) whyUnfinished(id task.ID) string {
 		elapsed := durationText(e.now - subject.StartedAt)
 		return "A run has been running on worker " + subject.Worker + " for " + elapsed
 	default:
-		return causeSentence(e.mainReason(subject))
+		return e.mainReason(subject).sentence()
 	}
-}
-
-// causeSentence rewrites a task's reason as a sentence about the cause. For example, "is waiting
-// because queue q is paused" becomes "Queue q is paused". It depends on the wording of the reasons
-// in task.go.
-func causeSentence(reason *pb.Reason) string {
-	paused := reason.GetCode() == workersPaused || reason.GetCode() == workersLimited
-	if _, cause, ok := strings.Cut(reason.GetMessage(), ", because "); ok && paused {
-		return "The workers are paused because " + cause
-	}
-	if cause, ok := strings.CutPrefix(reason.GetMessage(), "is waiting because "); ok {
-		return capitalized(strings.TrimSuffix(cause, "; it is kept until one does"))
-	}
-	return "A task " + reason.GetMessage()
 }
 
 // FailureCause returns the cause of a live task's last failure.

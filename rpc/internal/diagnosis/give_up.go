@@ -2,7 +2,6 @@ package diagnosis
 
 import (
 	"github.com/rowlock/rowlock/rpc/message"
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -36,7 +35,7 @@ func givesUpFirst(t *task.Task) bool {
 }
 
 // comingGiveUp reports when an unfinished task gives up, if it has such a limit.
-func comingGiveUp(t *task.Task) []*pb.Reason {
+func comingGiveUp(t *task.Task) []*Reason {
 	if t.GiveUpAt == 0 || t.State.Finished() || t.State == task.DeadLetter {
 		return nil
 	}
@@ -46,5 +45,5 @@ func comingGiveUp(t *task.Task) []*pb.Reason {
 	if t.State == task.Running {
 		text = "may finish this attempt, but is not started again after " + limit
 	}
-	return []*pb.Reason{{Code: "gives_up", Message: text, Until: message.Timestamp(t.GiveUpAt)}}
+	return []*Reason{{Code: "gives_up", Message: text, Until: message.Timestamp(t.GiveUpAt)}}
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/rowlock/rowlock/rpc/message"
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -14,7 +13,7 @@ const heldCode = "held"
 
 // holdReasons returns a reason if a hold covers a task, or covers the task with the same ordered
 // key that must run before it.
-func (e explainer) holdReasons(t *task.Task) []*pb.Reason {
+func (e explainer) holdReasons(t *task.Task) []*Reason {
 	subject := "is held"
 	h, held := e.View.HoldOn(t.ID)
 	if !held {
@@ -37,7 +36,7 @@ func (e explainer) holdReasons(t *task.Task) []*pb.Reason {
 	if h.Reason != "" {
 		text += fmt.Sprintf(" with the reason %q", h.Reason)
 	}
-	return []*pb.Reason{{Code: heldCode, Message: text, Until: message.Timestamp(h.Until)}}
+	return []*Reason{{Code: heldCode, Message: text, Until: message.Timestamp(h.Until)}}
 }
 
 func authorText(h *task.ActiveHold) string {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -14,7 +13,7 @@ const isolated = "isolated"
 
 // isolation returns a reason if any of a pending task's workers holds a task that it is kept apart
 // from. It also returns the number of the other workers that could take the task.
-func (e explainer) isolation(t *task.Task) (why *pb.Reason, others int) {
+func (e explainer) isolation(t *task.Task) (why *Reason, others int) {
 	var history []string
 	if t.WorkerDeaths > 0 {
 		history = append(history, "has had "+CountOf(uint32(t.WorkerDeaths), "worker death"))
@@ -33,10 +32,10 @@ func (e explainer) isolation(t *task.Task) (why *pb.Reason, others int) {
 	if fit.closed > 1 {
 		where = fmt.Sprintf("%d workers, such as %s, each hold", fit.closed, fit.example.Worker)
 	}
-	return &pb.Reason{Code: isolated, Message: fmt.Sprintf(
-		"is waiting because it %s, and %s another task that has had a worker death or lost a lease; "+
+	return waiting(isolated,
+		"it %s, and %s another task that has had a worker death or lost a lease; "+
 			"isolation keeps them apart in case one of them crashes its workers",
-		strings.Join(history, " and "), where)}, fit.others
+		strings.Join(history, " and "), where), fit.others
 }
 
 // isolationKey has the fields of a task that determine its isolationFit in a crew.

@@ -110,17 +110,17 @@ func (e *Examiner) waitHealth(
 		Verdict:   verdict,
 		Unhealthy: isUnhealthy(verdict),
 		TaskId:    id.String(),
-		Code:      reason.GetCode(),
+		Code:      reason.Code,
 		Reason: fmt.Sprintf("%s (task %s has waited for %s).",
-			causeSentence(reason), id, durationText(e.now-since)),
+			reason.sentence(), id, durationText(e.now-since)),
 	}
 }
 
 // queueVerdict classifies why a queue's oldest pending task waits. waitedLong is set if the task
 // has waited for at least usualWait.
-func (e *Examiner) queueVerdict(queue *task.Queue, reason *pb.Reason, waitedLong bool) string {
+func (e *Examiner) queueVerdict(queue *task.Queue, reason *Reason, waitedLong bool) string {
 	idle := queue.Live[task.Running] == 0
-	switch reason.GetCode() {
+	switch reason.Code {
 	case "no_worker":
 		return verdictNoWorker
 	case "no_worker_for_kind", "no_capable_worker", workersPaused:
@@ -130,9 +130,9 @@ func (e *Examiner) queueVerdict(queue *task.Queue, reason *pb.Reason, waitedLong
 		// is scheduled to run later, as during a backoff. The queue is stuck if the holder runs at
 		// least usualWait from now, or if the wait has been long and either the holder is scheduled
 		// or no task is running.
-		holderScheduled := reason.GetUntil() != nil
+		holderScheduled := reason.Until != nil
 		holderRunsMuchLater := holderScheduled &&
-			reason.GetUntil().AsTime().UnixMicro()-e.now >= usualWait
+			reason.Until.AsTime().UnixMicro()-e.now >= usualWait
 		if holderRunsMuchLater || (waitedLong && (idle || holderScheduled)) {
 			return verdictStuck
 		}

@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"fmt"
 
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 // queuedReceives warns if several receives are pending on one mailbox. The older one has probably
 // lost a race that the journal does not know of, and then takes a message that the handler never
 // reads.
-func (e explainer) queuedReceives(t *task.Task) []*pb.Reason {
+func (e explainer) queuedReceives(t *task.Task) []*Reason {
 	const pageBytes = 1 << 20
 	oldest := map[string]string{} // by mailbox
 	for after := uint32(0); ; {
@@ -31,7 +30,7 @@ func (e explainer) queuedReceives(t *task.Task) []*pb.Reason {
 					"has started the receive %q while %q still waits on mailbox %q, and the older one gets the next message; "+
 						"if the handler has abandoned it, that message is lost, so race a receive with 'first'",
 					entry.Name, older, mailbox)
-				return []*pb.Reason{{Code: "older_receive", Message: text}}
+				return []*Reason{{Code: "older_receive", Message: text}}
 			}
 			oldest[mailbox] = entry.Name
 		}

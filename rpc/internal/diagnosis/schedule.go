@@ -520,7 +520,7 @@ func (x *scheduleExam) judgeFailed(verdict string, run *task.Run, effects ...str
 	expiredUnstarted := dead.Reason == task.ReasonExpired && !gaveUpAfterStart(dead)
 	if expiredUnstarted && verdict == verdictFailing {
 		if reason := x.noWorkerReason(dead.Work()); reason != nil {
-			cause := causeSentence(reason)
+			cause := reason.sentence()
 			problem = problemOf(verdictNoWorker, run.Ended, id, cause, passedLimit(dead))
 		}
 	}

@@ -18,8 +18,8 @@ func TestFailureTaskBlamesWorkersForAllKindsOnlyIfOneIsConnected(t *testing.T) {
 		sessions := []*task.Session{{Queues: []task.QueueWeight{{Queue: "mail"}}, Kinds: kinds}}
 		e := explainer{View: &raftfsm.View{}, workers: workersOf(sessions, map[uint64]session.Pause{})}
 		why := e.noWorkerReason(waiting.Work())
-		if !strings.HasSuffix(why.GetMessage(), want) {
-			t.Errorf("kinds %q: got %q, want it to end with %q", kinds, why.GetMessage(), want)
+		if !strings.HasSuffix(why.Message, want) {
+			t.Errorf("kinds %q: got %q, want it to end with %q", kinds, why.Message, want)
 		}
 	}
 }
