@@ -83,6 +83,12 @@ func TestCodecEncryptsTypeHints(t *testing.T) {
 		return resp.GetSchedule().GetTask().GetLabels()["rowlock.types"]
 	}
 
+	for _, named := range []string{`{"date":[[0, "DE89" ]]}`, `{"date":[["DE89`} {
+		if got := send(connectWith(t, path), named); strings.Contains(got, "DE89") {
+			t.Errorf("the label %q is not encrypted", got)
+		}
+	}
+
 	const hints = `{"bigint":[["paid","DE89"]]}`
 	label := hints
 	for i, c := range []*client.Client{connectWith(t, path), connectWith(t, swapped)} {
@@ -92,7 +98,7 @@ func TestCodecEncryptsTypeHints(t *testing.T) {
 		if keyring.KeyID(data) != list[i].ID() || string(plain) != hints {
 			t.Fatalf("the label %q has %q (%v), want the hints under key %s", label, plain, err, list[i])
 		}
-		for _, kept := range []string{label, `{"date":[[0]],"bigint":[[1]]}`} {
+		for _, kept := range []string{label, `{"date":[[0]],"bigint":[[1]]}`, `{"date":[[],[null,2]]}`} {
 			if got := send(c, kept); got != kept {
 				t.Errorf("the label %q became %q", kept, got)
 			}

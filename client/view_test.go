@@ -53,12 +53,12 @@ func TestNoFieldIsLost(t *testing.T) {
 		"it qualifies refusing":      "Quota.steps_take_turns",
 	})
 	apifields.Check(t, convert[ScheduleInfo, pb.Schedule], nil)
-	apifields.Check(t, convert[ScheduleTick, pb.ScheduleTick], nil)
+	apifields.Check(t, convert[ScheduleTick, pb.ScheduleTick], omitted{"the message says it": "ScheduleTick.replaced_run"})
 	apifields.Check(t, convert[SignalReceipt, pb.SignalTaskResponse], omitted{"the client hides its retries": "SignalTaskResponse.replayed"})
 	apifields.Check(t, convert[Status, pb.GetStatusResponse], omitted{
 		"members use them to form a cluster": "GetStatusResponse.founded GetStatusResponse.self Member.server_id",
 		"they diagnose servers, which is the command line's job": `GetStatusResponse.timeline GetStatusResponse.archive
-			GetStatusResponse.condition GetStatusResponse.wall_time Member.problem`,
+			GetStatusResponse.condition GetStatusResponse.wall_time GetStatusResponse.problems Member.problem Member.replaced`,
 	})
 	apifields.Check(t, convert[WorkerInfo, pb.Worker], omitted{"Workers lists only open sessions": "Worker.lost_at Worker.lost_reason"})
 	apifields.Check(t, convert[WorkflowInfo, pb.Workflow], nil)

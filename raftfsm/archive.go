@@ -95,6 +95,7 @@ func (n *Node) Archive() (ArchiveStatus, bool) {
 	status.Active = condition.active
 	status.Success = condition.success
 	status.Problem = condition.problem
+	status.Damaged = condition.damaged
 	status.OtherHistory = condition.active && condition.foreign
 	status.FailingSince = condition.failing
 	if !condition.active {

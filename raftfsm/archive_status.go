@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
 )
@@ -20,6 +21,7 @@ type archiveCondition struct {
 	success time.Time // when the archive was last complete
 	problem string    // error of the last attempt, or empty
 	failing time.Time // when the series of failures began, if problem is set
+	damaged bool      // the last attempt found a damaged file, if problem is set
 	foreign bool      // the last attempt found another history at the destination
 }
 
@@ -70,6 +72,7 @@ func (c *archiveCondition) fail(err error) {
 		c.failing = time.Now()
 	}
 	c.problem = err.Error()
+	c.damaged = errors.Is(err, archive.ErrDamaged)
 	c.foreign = errors.Is(err, ErrOtherHistory)
 }
 
@@ -100,6 +103,8 @@ type ArchiveStatus struct {
 	Success time.Time
 	// Problem is the error of the last attempt, or empty if it succeeded.
 	Problem string
+	// Damaged reports that a file at the destination is damaged, if Problem is set.
+	Damaged bool
 	// FailingSince is when this member's series of failures began, if Problem is set.
 	FailingSince time.Time
 	// OtherHistory reports that the last attempt failed because the destination has archives of

@@ -389,6 +389,8 @@ type MemberState struct {
 	Description
 	// Problem is the reason why the member is unreachable, or empty if it responds.
 	Problem string
+	// Replaced reports that the problem is ErrMemberReplaced.
+	Replaced bool
 	// Silent is how long the member has been unresponsive, or 0 if it responds.
 	Silent time.Duration
 	// Healthy reports that the member responds and has applied the log, except for the entries of
@@ -436,6 +438,7 @@ func (n *Node) peerMemberState(member Member, lastIndex uint64) MemberState {
 	}
 	if status.err != nil {
 		state.Problem = status.err.Error()
+		state.Replaced = errors.Is(status.err, ErrMemberReplaced)
 	}
 	return state
 }

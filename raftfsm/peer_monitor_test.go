@@ -188,10 +188,10 @@ func TestRaftLoggerIsQuietAboutItsOwnShutdown(t *testing.T) {
 func TestLagIsNoProblemWithoutALeader(t *testing.T) {
 	simulateCluster(t, 2, nil, func(t *testing.T, g *testCluster) {
 		survivor := g.members[1]
-		if got := survivor.degraded(time.Hour, nil, nil); !strings.Contains(got, "missing log entries") {
+		if got := survivor.problems(time.Hour, nil, nil).String(); !strings.Contains(got, "missing log entries") {
 			t.Errorf("got the problems %q with a leader, want the lag", got)
 		}
 		g.members[0].network.Close()
-		eventually.True(t, "the lag is no longer reported", func() bool { return survivor.degraded(time.Hour, nil, nil) == "" })
+		eventually.True(t, "the lag is no longer reported", func() bool { return survivor.problems(time.Hour, nil, nil).String() == "" })
 	})
 }

@@ -57,6 +57,8 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 			}
 			record := message.ViewAudit(r)
 			if op := operationOf(r, stored); op != nil {
+				record.OperationId = new(op.GetId())
+				record.ChangedTasks = new(op.GetChanged())
 				record.Changes = append(record.Changes, fmt.Sprintf("tasks changed by operation %s: %d", op.GetId(), op.GetChanged()))
 			}
 			if out.GetPartial() {
@@ -87,11 +89,8 @@ func readAudit(v *raftfsm.View, req *pb.ListAuditRequest, at uint64, kept bool) 
 	return append(part, v.Audit(at, auditBatchSize-len(part))...)
 }
 
-// startOperation precedes the operation's action in the action of a record.
-const startOperation = "start operation "
-
 func startsOperation(r *task.AuditRecord) bool {
-	return strings.HasPrefix(r.Action, startOperation) && r.Changed > 0
+	return r.Changed > 0 && message.AuditAction(r.Action).StartsOperation()
 }
 
 // operationOf returns the operation that a record started. A record is written before its operation
@@ -101,14 +100,14 @@ func operationOf(r *task.AuditRecord, stored []task.Operation) (found *pb.Operat
 	if !startsOperation(r) {
 		return nil
 	}
-	queue, _, _ := strings.Cut(task.AuditTargetText(r.Target), ", ")
+	queue := message.AuditNames(r.Target)[0]
 	for i := range stored {
 		op := &stored[i]
 		if op.StartedAt != r.Time || (op.Queue != "" && op.Queue != queue) {
 			continue
 		}
 		view := operations.View(op)
-		if r.Action != startOperation+view.GetAction().String() {
+		if message.AuditAction(r.Action) != message.OperationAction(view.GetAction()) {
 			continue
 		}
 		if found != nil {

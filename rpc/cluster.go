@@ -55,6 +55,9 @@ func (s *clusterService) GetStatus(ctx context.Context, req *pb.GetStatusRequest
 	if st.MaxFeatureLevel != 0 {
 		out.MaxFeatureLevel = &st.MaxFeatureLevel
 	}
+	for _, problem := range st.Problems {
+		out.Problems = append(out.Problems, &pb.MemberProblem{Code: problem.Code, Message: problem.Message})
+	}
 	for _, m := range st.Members {
 		if m.Leader {
 			out.LeaderId = m.NodeID
@@ -91,6 +94,9 @@ func (s *clusterService) probe(ctx context.Context, st *raftfsm.Status, views []
 	for i := range list {
 		if list[i].Problem != "" {
 			views[i].Problem = &list[i].Problem
+		}
+		if list[i].Replaced {
+			views[i].Replaced = new(true)
 		}
 	}
 }

@@ -29,6 +29,9 @@ func (r rewording) response(reply any) {
 	switch m := reply.(type) {
 	case *pb.GetStatusResponse:
 		r.set(&m.Degraded)
+		for _, problem := range m.GetProblems() {
+			r.set(&problem.Message)
+		}
 	case *pb.GetBackupHealthResponse:
 		r.set(&m.Reason)
 		for _, health := range []*pb.BackupHealth{m.GetBackups(), m.GetArchive()} {

@@ -136,13 +136,15 @@ func TestDoctorReportsFormingCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
+	httpAddr := reserve(t, 1)[0]
 	s, err := bootUntil("looking for a cluster", "server", "--data-dir", filepath.Join(t.TempDir(), "data"), "--node-id", "n1",
-		"--bootstrap-expect", "3", "--join", other.Addr().String())
+		"--bootstrap-expect", "3", "--join", other.Addr().String(), "--http-addr", httpAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.stop()
 	expectOnlyFinding(t, s.API, "is waiting to join a cluster", "--bootstrap-expect")
+	expectOnlyFinding(t, httpAddr, "the HTTP port of a server that is waiting to join a cluster", "", "--client-only")
 }
 
 // TestDoctorDiagnosesMemberFailures stops the members of a cluster one by one, and then repairs the cluster by following the doctor's

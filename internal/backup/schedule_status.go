@@ -2,10 +2,12 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/excerpt"
+	"github.com/rowlock/rowlock/store/archive"
 )
 
 // maxProblem limits the text of a failure, which is replicated.
@@ -16,6 +18,8 @@ type Failure struct {
 	Step  string    `json:"step"`
 	Error string    `json:"error"`
 	Since time.Time `json:"since"` // when the series of failures began
+	// Damaged is set if the step failed because a file at the destination is damaged.
+	Damaged bool `json:"damaged,omitempty"`
 	// Last is when the newest valid backup was taken. A later leader may be unable to read the
 	// destination.
 	Last time.Time `json:"last,omitzero"`
@@ -86,6 +90,7 @@ func (s *Schedule) storedFailure() Failure {
 func (s *Schedule) noteFailure(ctx context.Context, step string, err error) {
 	st := s.Status()
 	f := Failure{Step: step, Error: excerpt.Head(err.Error(), maxProblem), Since: st.Failure.Since, Last: st.Last.UTC()}
+	f.Damaged = errors.Is(err, archive.ErrDamaged)
 	if f.Since.IsZero() {
 		f.Since = s.Now().UTC().Truncate(time.Second)
 	}
@@ -113,7 +118,7 @@ func (s *Schedule) notePass(ctx context.Context) {
 
 // setFailure replicates only changes, so that working backups add nothing to the log.
 func (s *Schedule) setFailure(ctx context.Context, f Failure) {
-	if old := s.storedFailure(); s.Failures != nil && (old.String() != f.String() || !old.Last.Equal(f.Last)) {
+	if old := s.storedFailure(); s.Failures != nil && (old.String() != f.String() || old.Damaged != f.Damaged || !old.Last.Equal(f.Last)) {
 		if err := s.Failures.Store(ctx, f); err != nil {
 			s.Logger.Debug("cannot record the state of the backups for the next leader", "error", err)
 		}

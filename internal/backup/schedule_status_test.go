@@ -52,6 +52,9 @@ func TestFailureOutlivesLeader(t *testing.T) {
 		c.advance(time.Hour)
 		two.poll(t.Context())
 	}
+	if shared.Damaged {
+		t.Error("a missing destination counts as a damaged file")
+	}
 	const metric = "rowlock_backup_last_success_timestamp_seconds"
 	if got, _ := two.value(t, metric); got != unix(good.Last) {
 		t.Errorf("the next leader's %s is %v, want %v", metric, got, unix(good.Last))
@@ -70,5 +73,20 @@ func TestFailureOutlivesLeader(t *testing.T) {
 	two.poll(t.Context())
 	if st := two.Status(); st.Failure.String() != "" || shared.Step != "" || !st.Last.After(good.Last) {
 		t.Errorf("after the repair: got %+v and the stored failure %q, want a new backup and no failure", st, shared.Failure)
+	}
+}
+
+func TestFailureSaysThatAFileIsDamaged(t *testing.T) {
+	m, n, s, c := archiving(t)
+	shared := &sharedFailure{}
+	m.Failures = shared
+	m.poll(t.Context())
+	enqueue(t, n, "mail", 20)
+	s.archive(n, s.line().Fulls[0].Index)
+	flip(s, s.line().Segments[0].Name)
+	c.advance(logPause)
+	m.poll(t.Context())
+	if !m.Status().Failure.Damaged || !shared.Damaged {
+		t.Errorf("got %#v and stored %#v, want both to be damaged", m.Status().Failure, shared.Failure)
 	}
 }

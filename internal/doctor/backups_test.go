@@ -69,11 +69,11 @@ func TestForeignHistoryIsReported(t *testing.T) {
 
 // TestFailingBackupAdvice checks that the doctor does not blame the destination's space or credentials for a damaged archive.
 func TestFailingBackupAdvice(t *testing.T) {
-	for reason, fix := range map[string]string{"a.rowlock: archive is damaged: the body": "verify --log", "denied": "credentials"} {
+	for damaged, fix := range map[bool]string{true: "verify --log", false: "credentials"} {
 		d := newDoctor()
-		d.reportBackupVerdict("backup", "group", &rowlockv1.BackupHealth{Unhealthy: true, Reason: reason})
+		d.reportBackupVerdict("backup", "group", &rowlockv1.BackupHealth{Unhealthy: true, Reason: "It failed.", Damaged: &damaged})
 		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, fix) {
-			t.Errorf("%s: got %+v, want a fix with %q", reason, f, fix)
+			t.Errorf("damaged=%t: got %+v, want a fix with %q", damaged, f, fix)
 		}
 	}
 }

@@ -1,8 +1,6 @@
 package doctor
 
 import (
-	"slices"
-	"strings"
 	"time"
 )
 
@@ -26,13 +24,4 @@ func (d *Doctor) checkAgreedTime(m *member) {
 		d.add(Bad, "clock", "cluster", "if the clocks are right, set the time back: rowlock cluster rewind-time --dry-run",
 			"the cluster's time is %s ahead of the clocks, so tasks and schedules run early", formatSpan(lead))
 	}
-}
-
-// otherProblems returns the reasons why a member is degraded, without those that checkAgreedTime
-// and checkDamage report.
-func otherProblems(m *member) string {
-	c := m.status.GetCondition().GetClock()
-	return strings.Join(slices.DeleteFunc(strings.Split(m.status.GetDegraded(), "; "), func(p string) bool {
-		return (c != nil && strings.Contains(p, "clock")) || strings.HasPrefix(p, "its files ")
-	}), "; ")
 }

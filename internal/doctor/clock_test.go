@@ -16,13 +16,16 @@ func TestAgreedTimeFindings(t *testing.T) {
 		d := newDoctor()
 		m := &member{status: &rowlockv1.GetStatusResponse{
 			NodeId: "n1", Members: []*rowlockv1.Member{{Id: "n1"}}, Condition: &rowlockv1.Condition{Clock: c},
-			Degraded: "the disk is full; the cluster's time is 1h0m0s ahead of the clocks",
+			Problems: []*rowlockv1.MemberProblem{
+				{Code: "disk", Message: "cannot write /clock/log"},
+				{Code: "clock", Message: "the cluster's time is 1h0m0s ahead"},
+			},
 		}}
 		d.checkAgreedTime(m)
 		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, advice) {
 			t.Errorf("got %+v, want a bad finding with the advice %q", f, advice)
 		}
-		if got, want := otherProblems(m), "the disk is full"; got != want {
+		if got, want := m.otherProblems().String(), "cannot write /clock/log"; got != want {
 			t.Errorf("got the other problems %q, want %q", got, want)
 		}
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/internal/manual"
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -383,7 +382,7 @@ func (d *Doctor) checkUnresponsive(ctx context.Context, ids []string) {
 	// After an error, the finding about the leader still names the voters.
 	resp, _ := rowlockv1.NewClusterServiceClient(conn).GetStatus(ctx, &rowlockv1.GetStatusRequest{Probe: true})
 	for _, m := range resp.GetMembers() {
-		unresponsive := m.GetProblem() != "" && m.GetProblem() != raftfsm.ErrMemberReplaced.Error()
+		unresponsive := m.GetProblem() != "" && !m.GetReplaced()
 		if unresponsive && slices.Contains(ids, m.GetId()) {
 			fix := "restart it if it hangs; otherwise check its log, and the network between the members"
 			d.add(Bad, "member", m.GetId(), fix, "%s cannot reach it: %s", resp.GetNodeId(), m.GetProblem())

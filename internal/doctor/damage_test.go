@@ -17,6 +17,7 @@ func TestDamageIsReportedOnceWithItsRemedy(t *testing.T) {
 		damage := &raftfsm.Damage{Problem: "one; two", Confirmed: confirmed, Remedy: "rebuild it"}
 		condition := members.ViewCondition(&raftfsm.Condition{Damage: damage})
 		m := &member{status: &rowlockv1.GetStatusResponse{NodeId: "n1", Degraded: damage.String(), Condition: condition}}
+		m.status.Problems = []*rowlockv1.MemberProblem{{Code: "damaged", Message: damage.String()}}
 
 		d := newDoctor()
 		d.checkDamage(m)

@@ -119,7 +119,7 @@ func TestRemovedMemberIsNoSignOfAnElection(t *testing.T) {
 	d := newDoctor()
 	d.members = []*member{
 		{status: &rowlockv1.GetStatusResponse{LeaderId: "n1"}},
-		{status: &rowlockv1.GetStatusResponse{Degraded: "it was removed from the cluster: stop it, or restart it to rejoin"}},
+		{status: &rowlockv1.GetStatusResponse{Problems: []*rowlockv1.MemberProblem{{Code: "removed"}}}},
 	}
 	d.listedMembers = voters(true, true)
 	d.compareMembers()
@@ -127,6 +127,16 @@ func TestRemovedMemberIsNoSignOfAnElection(t *testing.T) {
 		if strings.Contains(f.Mend, "election") || strings.Contains(f.Mend, "missing members") {
 			t.Errorf("got %+v, want no advice about an election or missing members", f)
 		}
+	}
+}
+
+// TestDegradedMemberWithoutProblemsIsReported uses the status of a member of the previous release.
+func TestDegradedMemberWithoutProblemsIsReported(t *testing.T) {
+	d := newDoctor()
+	const text = "it has been missing log entries for 60 s"
+	d.checkDegraded(t.Context(), nil, &member{status: &rowlockv1.GetStatusResponse{Degraded: text, Condition: &rowlockv1.Condition{}}})
+	if f := d.only(t); f.Grade != Bad || f.Found != text {
+		t.Errorf("got %+v, want a bad finding with %q", f, text)
 	}
 }
 

@@ -22,8 +22,8 @@ func (m *member) memoryFull() bool {
 }
 
 // reportsMemory reports whether the memory check already covers a member's reason for being degraded.
-func (d *Doctor) reportsMemory(degraded string) bool {
-	return !d.ClientOnly && degraded == raftfsm.ErrNoMemory.Error()
+func (d *Doctor) reportsMemory(problems raftfsm.Problems) bool {
+	return !d.ClientOnly && len(problems) == 1 && problems[0].Code == raftfsm.ProblemNoMemory
 }
 
 // memory compares the backlog with the member's budget. The largest queue comes from the metrics,

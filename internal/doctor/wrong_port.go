@@ -17,6 +17,8 @@ import (
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/internal/base/advice"
+	"github.com/rowlock/rowlock/internal/base/nodeerror"
+	"github.com/rowlock/rowlock/rpc/fault"
 )
 
 // maxResponseBytes limits how much of an HTTP response from an unidentified server is read.
@@ -26,18 +28,19 @@ const fixPort = "use the address of an API port (default 7300); with TLS, specif
 
 const fixUnverifiedToken = "run the doctor with the bootstrap token in --token-file, which members accept without a leader"
 
-// diagnoseRequestError adds a finding for a failed API request. Either the token was rejected, or
-// addr is not a working API port.
+// diagnoseRequestError adds a finding for a failed health check or status request. Either the token
+// was rejected, or addr is not a working API port.
 func (d *Doctor) diagnoseRequestError(ctx context.Context, addr string, err error) {
 	s := status.Convert(err)
 	denied := s.Code() == codes.Unauthenticated || s.Code() == codes.PermissionDenied
 	switch {
-	case s.Code() == codes.Unavailable && strings.Contains(s.Message(), "cannot verify tokens"): // Its reason is that of any request without a leader.
+	case fault.Reason(s) == "not_leader": // The request needs a leader only for the check of its token.
 		d.causeReported = true
 		d.tokenRefusedAt = append(d.tokenRefusedAt, addr)
 		d.add(Bad, "token", addr, fixUnverifiedToken,
 			"the member refuses the token, because it has no record of it and no leader to ask: its data directory may be empty")
-	case denied && !strings.Contains(s.Message(), "unexpected HTTP status code"): // gRPC also gives these codes to plain HTTP responses.
+	// matches text: gRPC also gives these codes to plain HTTP responses.
+	case denied && !strings.Contains(s.Message(), "unexpected HTTP status code"):
 		d.causeReported = true
 		d.tokenRefusedAt = append(d.tokenRefusedAt, addr)
 		if d.Credentials == nil {
@@ -57,14 +60,14 @@ func (d *Doctor) diagnoseWrongPort(ctx context.Context, addr, message string) {
 	var member struct {
 		ID string `json:"node_id"`
 	}
-	switch code, text := d.get(ctx, addr, "/v1/status"); {
+	switch code, reason, text := d.get(ctx, addr, "/v1/status"); {
 	case code == http.StatusOK && json.Unmarshal([]byte(text), &member) == nil && member.ID != "":
 		d.wrongPort(addr, "HTTP port of member "+member.ID, d.apiAddressFix(ctx, addr, member.ID))
-	case isFormingMessage(text):
+	case reason == nodeerror.ReasonForming:
 		d.wrongPort(addr, "HTTP port of a server that is waiting to join a cluster", fixPort)
 	case (code == http.StatusUnauthorized || code == http.StatusForbidden) && d.servesProbes(ctx, addr):
 		d.wrongPort(addr, "HTTP port of a member", fixPort)
-	case strings.Contains(text, "Raft port"):
+	case reason == nodeerror.ReasonRaftPort:
 		d.wrongPort(addr, "Raft port of a member", fixPort)
 	case !d.diagnoseByHandshake(ctx, addr):
 		d.add(Bad, "health", addr, fixPort, "no gRPC response: %s", message)
@@ -79,7 +82,7 @@ func (d *Doctor) wrongPort(addr, port, fix string) {
 
 // servesProbes reports whether addr responds to the liveness probe, which needs no token.
 func (d *Doctor) servesProbes(ctx context.Context, addr string) bool {
-	code, _ := d.get(ctx, addr, "/healthz")
+	code, _, _ := d.get(ctx, addr, "/healthz")
 	return code == http.StatusOK
 }
 
@@ -131,7 +134,7 @@ func (d *Doctor) apiAddressFix(ctx context.Context, addr, id string) string {
 			API    string `json:"api_address"`
 		}
 	}
-	if code, text := d.get(ctx, addr, "/v1/members"); code == http.StatusOK && json.Unmarshal([]byte(text), &list) == nil {
+	if code, _, text := d.get(ctx, addr, "/v1/members"); code == http.StatusOK && json.Unmarshal([]byte(text), &list) == nil {
 		for _, m := range list.Members {
 			if m.Member.ID == id && m.API != "" {
 				return "use its API port: --addr " + advice.ShellWord(dialableAddr(m.API, addr))
@@ -142,22 +145,22 @@ func (d *Doctor) apiAddressFix(ctx context.Context, addr, id string) string {
 	return fmt.Sprintf("use its API port (default 7300): --addr %s", advice.ShellWord(net.JoinHostPort(host, "7300")))
 }
 
-// get sends an HTTP GET request and returns the status code and the body. The code is 0 if the
-// request failed.
-func (d *Doctor) get(ctx context.Context, addr, path string) (code int, text string) {
+// get sends an HTTP GET request and returns the status code, the reason of a refusal in plain text,
+// and the body. The code is 0 if the request failed.
+func (d *Doctor) get(ctx context.Context, addr, path string) (code int, reason, text string) {
 	c, scheme := d.httpClient()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+addr+path, nil)
 	if err != nil {
-		return 0, ""
+		return 0, "", ""
 	}
 	resp, err := c.Do(req)
 	if err != nil {
-		return 0, ""
+		return 0, "", ""
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
-		return 0, ""
+		return 0, "", ""
 	}
-	return resp.StatusCode, string(body)
+	return resp.StatusCode, resp.Header.Get(nodeerror.ReasonHeader), string(body)
 }

@@ -3,11 +3,11 @@ package render
 import (
 	"encoding/hex"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -53,13 +53,10 @@ func (r *AuditRecord) Recorded() (task.AuditRecord, error) {
 	return out, nil
 }
 
-// shownCount returns Changed if it counts tasks, or shows that a command changed nothing. Any other
-// action has 1, or 0 if it is no command, however much it changes.
+// shownCount returns Changed if it counts tasks, or shows that a command changed nothing.
 func (r *AuditRecord) shownCount() string {
-	namesTasks := strings.HasSuffix(r.Action, " tasks") && r.Action != "hold tasks"
-	countsTasks := namesTasks || slices.Contains([]string{"purge queue", "cancel batch", "cancel workflow"}, r.Action)
 	changedNothing := r.Changed == 0 && r.Outcome == ""
-	if countsTasks || changedNothing {
+	if message.AuditAction(r.Action).CountsTasks() || changedNothing {
 		return strconv.FormatUint(uint64(r.Changed), 10)
 	}
 	return "-"

@@ -29,7 +29,10 @@ func TestNoFieldIsLost(t *testing.T) {
 	checkJSON(t, NewAlert, nil)
 	checkJSON(t, NewBatch, omitted{"the error is a released string": "Status.code Status.reason"})
 	checkJSON(t, NewCaller, nil)
-	checkJSON(t, NewCluster, omitted{"members use them to form a cluster": "GetStatusResponse.founded GetStatusResponse.self"})
+	checkJSON(t, NewCluster, omitted{
+		"members use them to form a cluster": "GetStatusResponse.founded GetStatusResponse.self",
+		"degraded and problem describe them": "GetStatusResponse.problems Member.replaced",
+	})
 	checkJSON(t, NewExplanation, omitted{"'task get' shows it": "ExplainTaskResponse.task"})
 	checkJSON(t, NewFairKey, nil)
 	checkJSON(t, NewQueue, nil)
@@ -44,11 +47,11 @@ func TestNoFieldIsLost(t *testing.T) {
 			TaskError.step TaskError.step_attempt`,
 	})
 	checkJSON(t, NewWorkflow, nil)
-	checkJSON(t, one[AuditRecord, pb.AuditRecord], nil)
+	checkJSON(t, one[AuditRecord, pb.AuditRecord], omitted{"changed and changes have them": "AuditRecord.operation_id AuditRecord.changed_tasks"})
 	checkJSON(t, one[Backfilled, pb.BackfillResult], nil)
-	checkJSON(t, one[MemberState, pb.MemberState], omitted{"only a status has it": "Member.problem"})
+	checkJSON(t, one[MemberState, pb.MemberState], omitted{"only a status has them": "Member.problem Member.replaced"})
 	checkJSON(t, one[Result, pb.TaskResult], nil)
-	checkJSON(t, one[Tick, pb.ScheduleTick], nil)
+	checkJSON(t, one[Tick, pb.ScheduleTick], omitted{"the message says it": "ScheduleTick.replaced_run"})
 }
 
 // TestNoFieldIsLostInAnExport fails when a task gains a field that an import does not receive.

@@ -106,7 +106,7 @@ func backupStatus(s *backup.Schedule) func() rpc.BackupStatus {
 		return rpc.BackupStatus{
 			To: s.To.String(), Every: s.Every, Listed: st.Listed, Checked: st.Checked, Unused: st.Unused,
 			Last: st.Last, Verified: st.Verified, Bytes: st.Bytes, Took: st.Took, Problem: st.Failure.String(), FailingSince: st.Failure.Since,
-			LogVerified: st.LogVerified, RestorableSince: st.RestorableSince,
+			Damaged: st.Failure.Damaged, LogVerified: st.LogVerified, RestorableSince: st.RestorableSince,
 		}
 	}
 }

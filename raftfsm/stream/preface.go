@@ -7,6 +7,8 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"github.com/rowlock/rowlock/internal/base/nodeerror"
 )
 
 // Every connection between members begins with a preface. It keeps members of different clusters
@@ -125,8 +127,8 @@ func redirect(conn net.Conn, head string) {
 
 	const text = "this is the Raft port of a Rowlock member, for the other members: the API is at port 7300 and HTTP at 7302 by default\n"
 	_, err := fmt.Fprintf(conn,
-		"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s",
-		len(text), text)
+		"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n%s: %s\r\nContent-Length: %d\r\n\r\n%s",
+		nodeerror.ReasonHeader, nodeerror.ReasonRaftPort, len(text), text)
 	if err == nil {
 		discardRequest(conn)
 	}

@@ -97,9 +97,28 @@ func TestAuditNamesTheOperationAndItsCount(t *testing.T) {
 			id := c.do(c.root, "StartOperation", `{"action":"delete", "selection":{"queue":%q}}`, step.queue).at("operation", "id")
 			time.Sleep(5 * time.Second) // fixed wait: in fake time
 			want := fmt.Sprintf("tasks changed by operation %s: %d", id, step.tasks)
-			if got := c.latestAudit(c.root).GetChanges(); !slices.Contains(got, want) {
-				t.Errorf("got the changes %q, want %q", got, want)
+			record := c.latestAudit(c.root)
+			if got := record.GetChanges(); slices.Index(got, want) != len(got)-1 || len(got) == 0 {
+				t.Errorf("got the changes %q, want them to end with %q", got, want)
 			}
+			if record.GetOperationId() != id || record.ChangedTasks == nil || record.GetChangedTasks() != uint64(step.tasks) {
+				t.Errorf("got %v, want operation %s and %d changed tasks", record, id, step.tasks)
+			}
+		}
+	})
+}
+
+func TestAuditCountsOnlyTasks(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		c.do(c.root, "Enqueue", `{"tasks":[{"queue":"a"}, {"queue":"a"}]}`)
+		c.do(c.root, "PauseQueue", `{"name":"a"}`)
+		if record := c.latestAudit(c.root); record.GetChanged() != 1 || record.ChangedTasks != nil {
+			t.Errorf("got %v, want one change and no count of tasks", record)
+		}
+		c.do(c.root, "PurgeQueue", `{"name":"a"}`)
+		if record := c.latestAudit(c.root); record.GetChangedTasks() != 2 {
+			t.Errorf("got %v, want 2 changed tasks", record)
 		}
 	})
 }

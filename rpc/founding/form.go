@@ -17,6 +17,7 @@ import (
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/internal/base/network"
+	"github.com/rowlock/rowlock/internal/base/nodeerror"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -265,7 +266,8 @@ func (f *Former) serve(w *pendingServer) (at string, stop func(), err error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") })
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		writeText(w, http.StatusServiceUnavailable, "this server waits for its cluster")
+		w.Header().Set(nodeerror.ReasonHeader, nodeerror.ReasonForming)
+		writeText(w, http.StatusServiceUnavailable, errForming.Error())
 	})
 	h := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(f.Logger.Handler(), slog.LevelDebug)}
 	var serving sync.WaitGroup
@@ -360,7 +362,7 @@ func (w *pendingServer) FormCluster(ctx context.Context, req *pb.FormClusterRequ
 
 // errForming makes clients try another member. A server without a cluster has often lost its disk
 // and restarted at an address that clients still use.
-var errForming = fault.Unavailable("forming", "this server waits for its cluster")
+var errForming = fault.Unavailable(nodeerror.ReasonForming, "this server waits for its cluster")
 
 // rejectUnimplemented returns errForming for the methods that pendingServer does not implement.
 func rejectUnimplemented(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {

@@ -31,6 +31,7 @@ func (p *Peers) Confirm(ctx context.Context, list []raftfsm.MemberState, own str
 			case d.ServerID != m.Member.ServerID:
 				m.Healthy = false
 				m.Problem = raftfsm.ErrMemberReplaced.Error()
+				m.Replaced = true
 			case d.Condition != nil && !d.Condition.Follows:
 				m.Healthy = false
 				m.Condition = d.Condition

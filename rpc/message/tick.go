@@ -43,6 +43,7 @@ func ViewTick(schedule string, e *task.LedgerEntry) *pb.ScheduleTick {
 		out.LastNominalAt = Timestamp(e.Last)
 	}
 	if e.Outcome == task.TickFired && e.Code == task.ScheduleOverlap {
+		out.ReplacedRun = new(true)
 		out.Message = "replaced a waiting run: its kind or payload was outdated"
 	}
 	if e.Outcome == task.TickSkipped {

@@ -1354,7 +1354,11 @@ type AuditRecord struct {
 	PreviousHash []byte `protobuf:"bytes,14,opt,name=previous_hash,json=previousHash,proto3,oneof" json:"previous_hash,omitempty"`
 	// What the action changed, such as "max_running: 5 → 10", or else its options, such as "priority: 3". Secrets, payloads, labels and
 	// filters appear without their values. Empty if the action failed.
-	Changes       []string `protobuf:"bytes,15,rep,name=changes,proto3" json:"changes,omitempty"`
+	Changes []string `protobuf:"bytes,15,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The bulk operation that the action started, while the operation is kept. The last of the changes then describes it.
+	OperationId *string `protobuf:"bytes,16,opt,name=operation_id,json=operationId,proto3,oneof" json:"operation_id,omitempty"`
+	// The number of tasks that the action or its operation changed. Unset if the action concerns another resource, or the number is unknown.
+	ChangedTasks  *uint64 `protobuf:"varint,17,opt,name=changed_tasks,json=changedTasks,proto3,oneof" json:"changed_tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1492,6 +1496,20 @@ func (x *AuditRecord) GetChanges() []string {
 		return x.Changes
 	}
 	return nil
+}
+
+func (x *AuditRecord) GetOperationId() string {
+	if x != nil && x.OperationId != nil {
+		return *x.OperationId
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetChangedTasks() uint64 {
+	if x != nil && x.ChangedTasks != nil {
+		return *x.ChangedTasks
+	}
+	return 0
 }
 
 type ListAuditRequest struct {
@@ -1786,7 +1804,7 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
-	"created_by\x18\x03 \x01(\tR\tcreatedBy\"\xa8\x03\n" +
+	"created_by\x18\x03 \x01(\tR\tcreatedBy\"\x9d\x04\n" +
 	"\vAuditRecord\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1803,8 +1821,12 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x04code\x18\f \x01(\rR\x04code\x12\x18\n" +
 	"\aoutcome\x18\r \x01(\tR\aoutcome\x12(\n" +
 	"\rprevious_hash\x18\x0e \x01(\fH\x00R\fpreviousHash\x88\x01\x01\x12\x18\n" +
-	"\achanges\x18\x0f \x03(\tR\achangesB\x10\n" +
-	"\x0e_previous_hash\"\xfc\x01\n" +
+	"\achanges\x18\x0f \x03(\tR\achanges\x12&\n" +
+	"\foperation_id\x18\x10 \x01(\tH\x01R\voperationId\x88\x01\x01\x12(\n" +
+	"\rchanged_tasks\x18\x11 \x01(\x04H\x02R\fchangedTasks\x88\x01\x01B\x10\n" +
+	"\x0e_previous_hashB\x0f\n" +
+	"\r_operation_idB\x10\n" +
+	"\x0e_changed_tasks\"\xfc\x01\n" +
 	"\x10ListAuditRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x19\n" +
 	"\x05after\x18\x02 \x01(\x04H\x00R\x05after\x88\x01\x01\x12\x16\n" +

@@ -472,9 +472,11 @@ type GetStatusResponse struct {
 	// The status of log archiving, if it is configured on the responding member.
 	Archive *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`
 	// The responding member's HTTP address and current time.
-	HttpAddress   string                 `protobuf:"bytes,31,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
-	WallTime      *timestamppb.Timestamp `protobuf:"bytes,32,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
-	Condition     *Condition             `protobuf:"bytes,33,opt,name=condition,proto3" json:"condition,omitempty"`
+	HttpAddress string                 `protobuf:"bytes,31,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
+	WallTime    *timestamppb.Timestamp `protobuf:"bytes,32,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
+	Condition   *Condition             `protobuf:"bytes,33,opt,name=condition,proto3" json:"condition,omitempty"`
+	// The problems that degraded describes, one by one. Empty for a server that is forming or joining.
+	Problems      []*MemberProblem `protobuf:"bytes,34,rep,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -705,6 +707,68 @@ func (x *GetStatusResponse) GetCondition() *Condition {
 	return nil
 }
 
+func (x *GetStatusResponse) GetProblems() []*MemberProblem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+// MemberProblem is a problem that a member keeps running with.
+type MemberProblem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// exiting, removed, damaged, second_cluster, disk, no_memory, behind or clock. More codes may be added.
+	Code string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	// The wording may change.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberProblem) Reset() {
+	*x = MemberProblem{}
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberProblem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberProblem) ProtoMessage() {}
+
+func (x *MemberProblem) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberProblem.ProtoReflect.Descriptor instead.
+func (*MemberProblem) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *MemberProblem) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *MemberProblem) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // Condition is a member's health as reported by that member.
 type Condition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -740,7 +804,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -752,7 +816,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -765,7 +829,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Condition) GetDegraded() string {
@@ -881,7 +945,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +957,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +970,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Damage) GetProblem() string {
@@ -947,7 +1011,7 @@ type ClockStatus struct {
 
 func (x *ClockStatus) Reset() {
 	*x = ClockStatus{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1023,7 @@ func (x *ClockStatus) String() string {
 func (*ClockStatus) ProtoMessage() {}
 
 func (x *ClockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1036,7 @@ func (x *ClockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockStatus.ProtoReflect.Descriptor instead.
 func (*ClockStatus) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClockStatus) GetOffsetSeconds() float64 {
@@ -1022,7 +1086,7 @@ type MemoryStatus struct {
 
 func (x *MemoryStatus) Reset() {
 	*x = MemoryStatus{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1098,7 @@ func (x *MemoryStatus) String() string {
 func (*MemoryStatus) ProtoMessage() {}
 
 func (x *MemoryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1111,7 @@ func (x *MemoryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryStatus.ProtoReflect.Descriptor instead.
 func (*MemoryStatus) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MemoryStatus) GetUsedBytes() uint64 {
@@ -1100,7 +1164,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1112,7 +1176,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1125,7 +1189,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Timeline) GetId() string {
@@ -1167,14 +1231,16 @@ type Member struct {
 	// The node ID and incarnation that identify the member in Raft. A member whose disk was wiped gets a new server ID.
 	ServerId string `protobuf:"bytes,5,opt,name=server_id,json=serverId,proto3" json:"server_id,omitempty"`
 	// Why the responding member cannot reach this one. Only GetStatusRequest.probe sets it.
-	Problem       *string `protobuf:"bytes,6,opt,name=problem,proto3,oneof" json:"problem,omitempty"`
+	Problem *string `protobuf:"bytes,6,opt,name=problem,proto3,oneof" json:"problem,omitempty"`
+	// Set if the problem is that a server with another server ID responds at the member's address.
+	Replaced      *bool `protobuf:"varint,7,opt,name=replaced,proto3,oneof" json:"replaced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1186,7 +1252,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1199,7 +1265,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Member) GetId() string {
@@ -1244,6 +1310,13 @@ func (x *Member) GetProblem() string {
 	return ""
 }
 
+func (x *Member) GetReplaced() bool {
+	if x != nil && x.Replaced != nil {
+		return *x.Replaced
+	}
+	return false
+}
+
 type GetBackupHealthRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1252,7 +1325,7 @@ type GetBackupHealthRequest struct {
 
 func (x *GetBackupHealthRequest) Reset() {
 	*x = GetBackupHealthRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1264,7 +1337,7 @@ func (x *GetBackupHealthRequest) String() string {
 func (*GetBackupHealthRequest) ProtoMessage() {}
 
 func (x *GetBackupHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1277,7 +1350,7 @@ func (x *GetBackupHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupHealthRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupHealthRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 type GetBackupHealthResponse struct {
@@ -1297,7 +1370,7 @@ type GetBackupHealthResponse struct {
 
 func (x *GetBackupHealthResponse) Reset() {
 	*x = GetBackupHealthResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1309,7 +1382,7 @@ func (x *GetBackupHealthResponse) String() string {
 func (*GetBackupHealthResponse) ProtoMessage() {}
 
 func (x *GetBackupHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1322,7 +1395,7 @@ func (x *GetBackupHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupHealthResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupHealthResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetBackupHealthResponse) GetVerdict() string {
@@ -1368,7 +1441,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1380,7 +1453,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1393,7 +1466,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 type ListMembersResponse struct {
@@ -1405,7 +1478,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1490,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1503,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberState {
@@ -1470,7 +1543,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1482,7 +1555,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1495,7 +1568,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MemberState) GetMember() *Member {
@@ -1601,7 +1674,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +1686,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1626,7 +1699,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *JoinClusterRequest) GetMember() *Member {
@@ -1659,7 +1732,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1744,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1757,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JoinClusterResponse) GetMember() *Member {
@@ -1704,7 +1777,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1716,7 +1789,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1729,7 +1802,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -1747,7 +1820,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +1832,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +1845,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 type PromoteMemberRequest struct {
@@ -1784,7 +1857,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1796,7 +1869,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1809,7 +1882,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PromoteMemberRequest) GetId() string {
@@ -1827,7 +1900,7 @@ type PromoteMemberResponse struct {
 
 func (x *PromoteMemberResponse) Reset() {
 	*x = PromoteMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +1912,7 @@ func (x *PromoteMemberResponse) String() string {
 func (*PromoteMemberResponse) ProtoMessage() {}
 
 func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +1925,7 @@ func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*PromoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 type DemoteMemberRequest struct {
@@ -1864,7 +1937,7 @@ type DemoteMemberRequest struct {
 
 func (x *DemoteMemberRequest) Reset() {
 	*x = DemoteMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +1949,7 @@ func (x *DemoteMemberRequest) String() string {
 func (*DemoteMemberRequest) ProtoMessage() {}
 
 func (x *DemoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +1962,7 @@ func (x *DemoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*DemoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DemoteMemberRequest) GetId() string {
@@ -1907,7 +1980,7 @@ type DemoteMemberResponse struct {
 
 func (x *DemoteMemberResponse) Reset() {
 	*x = DemoteMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +1992,7 @@ func (x *DemoteMemberResponse) String() string {
 func (*DemoteMemberResponse) ProtoMessage() {}
 
 func (x *DemoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2005,7 @@ func (x *DemoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*DemoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 type TransferLeadershipRequest struct {
@@ -1945,7 +2018,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2030,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2043,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -1989,7 +2062,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2001,7 +2074,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2014,7 +2087,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -2032,7 +2105,7 @@ type ResumeClusterRequest struct {
 
 func (x *ResumeClusterRequest) Reset() {
 	*x = ResumeClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2117,7 @@ func (x *ResumeClusterRequest) String() string {
 func (*ResumeClusterRequest) ProtoMessage() {}
 
 func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2130,7 @@ func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterRequest.ProtoReflect.Descriptor instead.
 func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 type ResumeClusterResponse struct {
@@ -2070,7 +2143,7 @@ type ResumeClusterResponse struct {
 
 func (x *ResumeClusterResponse) Reset() {
 	*x = ResumeClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +2155,7 @@ func (x *ResumeClusterResponse) String() string {
 func (*ResumeClusterResponse) ProtoMessage() {}
 
 func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +2168,7 @@ func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterResponse.ProtoReflect.Descriptor instead.
 func (*ResumeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ResumeClusterResponse) GetResumed() bool {
@@ -2115,7 +2188,7 @@ type RewindTimeRequest struct {
 
 func (x *RewindTimeRequest) Reset() {
 	*x = RewindTimeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2127,7 +2200,7 @@ func (x *RewindTimeRequest) String() string {
 func (*RewindTimeRequest) ProtoMessage() {}
 
 func (x *RewindTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2140,7 +2213,7 @@ func (x *RewindTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewindTimeRequest.ProtoReflect.Descriptor instead.
 func (*RewindTimeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RewindTimeRequest) GetDryRun() bool {
@@ -2166,7 +2239,7 @@ type RewindTimeResponse struct {
 
 func (x *RewindTimeResponse) Reset() {
 	*x = RewindTimeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2251,7 @@ func (x *RewindTimeResponse) String() string {
 func (*RewindTimeResponse) ProtoMessage() {}
 
 func (x *RewindTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2264,7 @@ func (x *RewindTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewindTimeResponse.ProtoReflect.Descriptor instead.
 func (*RewindTimeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RewindTimeResponse) GetClusterTime() *timestamppb.Timestamp {
@@ -2237,7 +2310,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2249,7 +2322,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2262,7 +2335,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 type DescribeResponse struct {
@@ -2296,7 +2369,7 @@ type DescribeResponse struct {
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2308,7 +2381,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2321,7 +2394,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DescribeResponse) GetSelf() *Member {
@@ -2447,7 +2520,7 @@ type Checksum struct {
 
 func (x *Checksum) Reset() {
 	*x = Checksum{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2532,7 @@ func (x *Checksum) String() string {
 func (*Checksum) ProtoMessage() {}
 
 func (x *Checksum) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2545,7 @@ func (x *Checksum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checksum.ProtoReflect.Descriptor instead.
 func (*Checksum) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Checksum) GetIndex() uint64 {
@@ -2505,7 +2578,7 @@ type SendImageRequest struct {
 
 func (x *SendImageRequest) Reset() {
 	*x = SendImageRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +2590,7 @@ func (x *SendImageRequest) String() string {
 func (*SendImageRequest) ProtoMessage() {}
 
 func (x *SendImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +2603,7 @@ func (x *SendImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendImageRequest.ProtoReflect.Descriptor instead.
 func (*SendImageRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SendImageRequest) GetTerm() uint64 {
@@ -2576,7 +2649,7 @@ type SendImageResponse struct {
 
 func (x *SendImageResponse) Reset() {
 	*x = SendImageResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2661,7 @@ func (x *SendImageResponse) String() string {
 func (*SendImageResponse) ProtoMessage() {}
 
 func (x *SendImageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2674,7 @@ func (x *SendImageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendImageResponse.ProtoReflect.Descriptor instead.
 func (*SendImageResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 type SetStandbyRequest struct {
@@ -2613,7 +2686,7 @@ type SetStandbyRequest struct {
 
 func (x *SetStandbyRequest) Reset() {
 	*x = SetStandbyRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2698,7 @@ func (x *SetStandbyRequest) String() string {
 func (*SetStandbyRequest) ProtoMessage() {}
 
 func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2711,7 @@ func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyRequest.ProtoReflect.Descriptor instead.
 func (*SetStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetStandbyRequest) GetStandby() bool {
@@ -2656,7 +2729,7 @@ type SetStandbyResponse struct {
 
 func (x *SetStandbyResponse) Reset() {
 	*x = SetStandbyResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2668,7 +2741,7 @@ func (x *SetStandbyResponse) String() string {
 func (*SetStandbyResponse) ProtoMessage() {}
 
 func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2681,7 +2754,7 @@ func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyResponse.ProtoReflect.Descriptor instead.
 func (*SetStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 type FormClusterRequest struct {
@@ -2695,7 +2768,7 @@ type FormClusterRequest struct {
 
 func (x *FormClusterRequest) Reset() {
 	*x = FormClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2707,7 +2780,7 @@ func (x *FormClusterRequest) String() string {
 func (*FormClusterRequest) ProtoMessage() {}
 
 func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2720,7 +2793,7 @@ func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterRequest.ProtoReflect.Descriptor instead.
 func (*FormClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FormClusterRequest) GetClusterId() string {
@@ -2746,7 +2819,7 @@ type FormClusterResponse struct {
 
 func (x *FormClusterResponse) Reset() {
 	*x = FormClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +2831,7 @@ func (x *FormClusterResponse) String() string {
 func (*FormClusterResponse) ProtoMessage() {}
 
 func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +2844,7 @@ func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterResponse.ProtoReflect.Descriptor instead.
 func (*FormClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FormClusterResponse) GetSelf() *Member {
@@ -2789,7 +2862,7 @@ type JudgeRequest struct {
 
 func (x *JudgeRequest) Reset() {
 	*x = JudgeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2801,7 +2874,7 @@ func (x *JudgeRequest) String() string {
 func (*JudgeRequest) ProtoMessage() {}
 
 func (x *JudgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2814,7 +2887,7 @@ func (x *JudgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JudgeRequest.ProtoReflect.Descriptor instead.
 func (*JudgeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 type JudgeResponse struct {
@@ -2825,7 +2898,7 @@ type JudgeResponse struct {
 
 func (x *JudgeResponse) Reset() {
 	*x = JudgeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[43]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2837,7 +2910,7 @@ func (x *JudgeResponse) String() string {
 func (*JudgeResponse) ProtoMessage() {}
 
 func (x *JudgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[43]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2850,7 +2923,7 @@ func (x *JudgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JudgeResponse.ProtoReflect.Descriptor instead.
 func (*JudgeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 type ReadIndexRequest struct {
@@ -2861,7 +2934,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[44]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2873,7 +2946,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[44]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2886,7 +2959,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{44}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 type ReadIndexResponse struct {
@@ -2898,7 +2971,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[45]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2910,7 +2983,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[45]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2923,7 +2996,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{45}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -2967,7 +3040,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"(\n" +
 	"\x10GetStatusRequest\x12\x14\n" +
-	"\x05probe\x18\x01 \x01(\bR\x05probe\"\xdf\b\n" +
+	"\x05probe\x18\x01 \x01(\bR\x05probe\"\x96\t\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -3001,8 +3074,12 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\aarchive\x18\x1e \x01(\v2\x19.rowlock.v1.ArchiveStatusR\aarchive\x12!\n" +
 	"\fhttp_address\x18\x1f \x01(\tR\vhttpAddress\x127\n" +
 	"\twall_time\x18  \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\x123\n" +
-	"\tcondition\x18! \x01(\v2\x15.rowlock.v1.ConditionR\tconditionB\x14\n" +
-	"\x12_max_feature_level\"\xb7\x04\n" +
+	"\tcondition\x18! \x01(\v2\x15.rowlock.v1.ConditionR\tcondition\x125\n" +
+	"\bproblems\x18\" \x03(\v2\x19.rowlock.v1.MemberProblemR\bproblemsB\x14\n" +
+	"\x12_max_feature_level\"=\n" +
+	"\rMemberProblem\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xb7\x04\n" +
 	"\tCondition\x12\x1a\n" +
 	"\bdegraded\x18\x01 \x01(\tR\bdegraded\x12\x14\n" +
 	"\x05unfit\x18\x02 \x01(\tR\x05unfit\x12\x12\n" +
@@ -3043,16 +3120,18 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\tR\x06parent\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12.\n" +
-	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xa6\x01\n" +
+	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xd4\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12\x16\n" +
 	"\x06leader\x18\x04 \x01(\bR\x06leader\x12\x1b\n" +
 	"\tserver_id\x18\x05 \x01(\tR\bserverId\x12\x1d\n" +
-	"\aproblem\x18\x06 \x01(\tH\x00R\aproblem\x88\x01\x01B\n" +
+	"\aproblem\x18\x06 \x01(\tH\x00R\aproblem\x88\x01\x01\x12\x1f\n" +
+	"\breplaced\x18\a \x01(\bH\x01R\breplaced\x88\x01\x01B\n" +
 	"\n" +
-	"\b_problem\"\x18\n" +
+	"\b_problemB\v\n" +
+	"\t_replaced\"\x18\n" +
 	"\x16GetBackupHealthRequest\"\xd1\x01\n" +
 	"\x17GetBackupHealthResponse\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\tR\averdict\x12\x16\n" +
@@ -3201,7 +3280,7 @@ func file_rpc_rowlockv1_cluster_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_cluster_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*ReadOutputRequest)(nil),          // 0: rowlock.v1.ReadOutputRequest
 	(*ReadOutputResponse)(nil),         // 1: rowlock.v1.ReadOutputResponse
@@ -3211,132 +3290,134 @@ var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*ReadTokenUsesResponse)(nil),      // 5: rowlock.v1.ReadTokenUsesResponse
 	(*GetStatusRequest)(nil),           // 6: rowlock.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),          // 7: rowlock.v1.GetStatusResponse
-	(*Condition)(nil),                  // 8: rowlock.v1.Condition
-	(*Damage)(nil),                     // 9: rowlock.v1.Damage
-	(*ClockStatus)(nil),                // 10: rowlock.v1.ClockStatus
-	(*MemoryStatus)(nil),               // 11: rowlock.v1.MemoryStatus
-	(*Timeline)(nil),                   // 12: rowlock.v1.Timeline
-	(*Member)(nil),                     // 13: rowlock.v1.Member
-	(*GetBackupHealthRequest)(nil),     // 14: rowlock.v1.GetBackupHealthRequest
-	(*GetBackupHealthResponse)(nil),    // 15: rowlock.v1.GetBackupHealthResponse
-	(*ListMembersRequest)(nil),         // 16: rowlock.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 17: rowlock.v1.ListMembersResponse
-	(*MemberState)(nil),                // 18: rowlock.v1.MemberState
-	(*JoinClusterRequest)(nil),         // 19: rowlock.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),        // 20: rowlock.v1.JoinClusterResponse
-	(*RemoveMemberRequest)(nil),        // 21: rowlock.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 22: rowlock.v1.RemoveMemberResponse
-	(*PromoteMemberRequest)(nil),       // 23: rowlock.v1.PromoteMemberRequest
-	(*PromoteMemberResponse)(nil),      // 24: rowlock.v1.PromoteMemberResponse
-	(*DemoteMemberRequest)(nil),        // 25: rowlock.v1.DemoteMemberRequest
-	(*DemoteMemberResponse)(nil),       // 26: rowlock.v1.DemoteMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 27: rowlock.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 28: rowlock.v1.TransferLeadershipResponse
-	(*ResumeClusterRequest)(nil),       // 29: rowlock.v1.ResumeClusterRequest
-	(*ResumeClusterResponse)(nil),      // 30: rowlock.v1.ResumeClusterResponse
-	(*RewindTimeRequest)(nil),          // 31: rowlock.v1.RewindTimeRequest
-	(*RewindTimeResponse)(nil),         // 32: rowlock.v1.RewindTimeResponse
-	(*DescribeRequest)(nil),            // 33: rowlock.v1.DescribeRequest
-	(*DescribeResponse)(nil),           // 34: rowlock.v1.DescribeResponse
-	(*Checksum)(nil),                   // 35: rowlock.v1.Checksum
-	(*SendImageRequest)(nil),           // 36: rowlock.v1.SendImageRequest
-	(*SendImageResponse)(nil),          // 37: rowlock.v1.SendImageResponse
-	(*SetStandbyRequest)(nil),          // 38: rowlock.v1.SetStandbyRequest
-	(*SetStandbyResponse)(nil),         // 39: rowlock.v1.SetStandbyResponse
-	(*FormClusterRequest)(nil),         // 40: rowlock.v1.FormClusterRequest
-	(*FormClusterResponse)(nil),        // 41: rowlock.v1.FormClusterResponse
-	(*JudgeRequest)(nil),               // 42: rowlock.v1.JudgeRequest
-	(*JudgeResponse)(nil),              // 43: rowlock.v1.JudgeResponse
-	(*ReadIndexRequest)(nil),           // 44: rowlock.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 45: rowlock.v1.ReadIndexResponse
-	nil,                                // 46: rowlock.v1.ReadTokenUsesResponse.UsedAtEntry
-	nil,                                // 47: rowlock.v1.DescribeResponse.ReachesEntry
-	(*timestamppb.Timestamp)(nil),      // 48: google.protobuf.Timestamp
-	(*OutputChunk)(nil),                // 49: rowlock.v1.OutputChunk
-	(*ArchiveStatus)(nil),              // 50: rowlock.v1.ArchiveStatus
-	(*BackupHealth)(nil),               // 51: rowlock.v1.BackupHealth
-	(*ReadActivityRequest)(nil),        // 52: rowlock.v1.ReadActivityRequest
-	(*ReadActivityResponse)(nil),       // 53: rowlock.v1.ReadActivityResponse
+	(*MemberProblem)(nil),              // 8: rowlock.v1.MemberProblem
+	(*Condition)(nil),                  // 9: rowlock.v1.Condition
+	(*Damage)(nil),                     // 10: rowlock.v1.Damage
+	(*ClockStatus)(nil),                // 11: rowlock.v1.ClockStatus
+	(*MemoryStatus)(nil),               // 12: rowlock.v1.MemoryStatus
+	(*Timeline)(nil),                   // 13: rowlock.v1.Timeline
+	(*Member)(nil),                     // 14: rowlock.v1.Member
+	(*GetBackupHealthRequest)(nil),     // 15: rowlock.v1.GetBackupHealthRequest
+	(*GetBackupHealthResponse)(nil),    // 16: rowlock.v1.GetBackupHealthResponse
+	(*ListMembersRequest)(nil),         // 17: rowlock.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 18: rowlock.v1.ListMembersResponse
+	(*MemberState)(nil),                // 19: rowlock.v1.MemberState
+	(*JoinClusterRequest)(nil),         // 20: rowlock.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),        // 21: rowlock.v1.JoinClusterResponse
+	(*RemoveMemberRequest)(nil),        // 22: rowlock.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 23: rowlock.v1.RemoveMemberResponse
+	(*PromoteMemberRequest)(nil),       // 24: rowlock.v1.PromoteMemberRequest
+	(*PromoteMemberResponse)(nil),      // 25: rowlock.v1.PromoteMemberResponse
+	(*DemoteMemberRequest)(nil),        // 26: rowlock.v1.DemoteMemberRequest
+	(*DemoteMemberResponse)(nil),       // 27: rowlock.v1.DemoteMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 28: rowlock.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 29: rowlock.v1.TransferLeadershipResponse
+	(*ResumeClusterRequest)(nil),       // 30: rowlock.v1.ResumeClusterRequest
+	(*ResumeClusterResponse)(nil),      // 31: rowlock.v1.ResumeClusterResponse
+	(*RewindTimeRequest)(nil),          // 32: rowlock.v1.RewindTimeRequest
+	(*RewindTimeResponse)(nil),         // 33: rowlock.v1.RewindTimeResponse
+	(*DescribeRequest)(nil),            // 34: rowlock.v1.DescribeRequest
+	(*DescribeResponse)(nil),           // 35: rowlock.v1.DescribeResponse
+	(*Checksum)(nil),                   // 36: rowlock.v1.Checksum
+	(*SendImageRequest)(nil),           // 37: rowlock.v1.SendImageRequest
+	(*SendImageResponse)(nil),          // 38: rowlock.v1.SendImageResponse
+	(*SetStandbyRequest)(nil),          // 39: rowlock.v1.SetStandbyRequest
+	(*SetStandbyResponse)(nil),         // 40: rowlock.v1.SetStandbyResponse
+	(*FormClusterRequest)(nil),         // 41: rowlock.v1.FormClusterRequest
+	(*FormClusterResponse)(nil),        // 42: rowlock.v1.FormClusterResponse
+	(*JudgeRequest)(nil),               // 43: rowlock.v1.JudgeRequest
+	(*JudgeResponse)(nil),              // 44: rowlock.v1.JudgeResponse
+	(*ReadIndexRequest)(nil),           // 45: rowlock.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 46: rowlock.v1.ReadIndexResponse
+	nil,                                // 47: rowlock.v1.ReadTokenUsesResponse.UsedAtEntry
+	nil,                                // 48: rowlock.v1.DescribeResponse.ReachesEntry
+	(*timestamppb.Timestamp)(nil),      // 49: google.protobuf.Timestamp
+	(*OutputChunk)(nil),                // 50: rowlock.v1.OutputChunk
+	(*ArchiveStatus)(nil),              // 51: rowlock.v1.ArchiveStatus
+	(*BackupHealth)(nil),               // 52: rowlock.v1.BackupHealth
+	(*ReadActivityRequest)(nil),        // 53: rowlock.v1.ReadActivityRequest
+	(*ReadActivityResponse)(nil),       // 54: rowlock.v1.ReadActivityResponse
 }
 var file_rpc_rowlockv1_cluster_proto_depIdxs = []int32{
-	48, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
-	49, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
-	46, // 2: rowlock.v1.ReadTokenUsesResponse.used_at:type_name -> rowlock.v1.ReadTokenUsesResponse.UsedAtEntry
-	48, // 3: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
-	13, // 4: rowlock.v1.GetStatusResponse.members:type_name -> rowlock.v1.Member
-	13, // 5: rowlock.v1.GetStatusResponse.self:type_name -> rowlock.v1.Member
-	48, // 6: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
-	12, // 7: rowlock.v1.GetStatusResponse.timeline:type_name -> rowlock.v1.Timeline
-	50, // 8: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
-	48, // 9: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
-	8,  // 10: rowlock.v1.GetStatusResponse.condition:type_name -> rowlock.v1.Condition
-	11, // 11: rowlock.v1.Condition.memory:type_name -> rowlock.v1.MemoryStatus
-	10, // 12: rowlock.v1.Condition.clock:type_name -> rowlock.v1.ClockStatus
-	9,  // 13: rowlock.v1.Condition.damage:type_name -> rowlock.v1.Damage
-	48, // 14: rowlock.v1.Condition.scrubbed_at:type_name -> google.protobuf.Timestamp
-	48, // 15: rowlock.v1.Condition.repaired_at:type_name -> google.protobuf.Timestamp
-	48, // 16: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
-	51, // 17: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
-	51, // 18: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
-	18, // 19: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
-	13, // 20: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
-	8,  // 21: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
-	13, // 22: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
-	13, // 23: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
-	48, // 24: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
-	48, // 25: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
-	13, // 26: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
-	35, // 27: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
-	8,  // 28: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
-	47, // 29: rowlock.v1.DescribeResponse.reaches:type_name -> rowlock.v1.DescribeResponse.ReachesEntry
-	48, // 30: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
-	13, // 31: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
-	13, // 32: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
-	6,  // 33: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
-	16, // 34: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
-	19, // 35: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
-	21, // 36: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
-	23, // 37: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
-	25, // 38: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
-	27, // 39: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
-	29, // 40: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
-	14, // 41: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
-	31, // 42: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
-	33, // 43: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
-	36, // 44: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
-	38, // 45: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
-	42, // 46: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
-	44, // 47: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
-	40, // 48: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
-	2,  // 49: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
-	0,  // 50: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
-	52, // 51: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
-	4,  // 52: rowlock.v1.PeerService.ReadTokenUses:input_type -> rowlock.v1.ReadTokenUsesRequest
-	7,  // 53: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
-	17, // 54: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
-	20, // 55: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
-	22, // 56: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
-	24, // 57: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
-	26, // 58: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
-	28, // 59: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
-	30, // 60: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
-	15, // 61: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
-	32, // 62: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
-	34, // 63: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
-	37, // 64: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
-	39, // 65: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
-	43, // 66: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
-	45, // 67: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
-	41, // 68: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
-	3,  // 69: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
-	1,  // 70: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
-	53, // 71: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
-	5,  // 72: rowlock.v1.PeerService.ReadTokenUses:output_type -> rowlock.v1.ReadTokenUsesResponse
-	53, // [53:73] is the sub-list for method output_type
-	33, // [33:53] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	49, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
+	50, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
+	47, // 2: rowlock.v1.ReadTokenUsesResponse.used_at:type_name -> rowlock.v1.ReadTokenUsesResponse.UsedAtEntry
+	49, // 3: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
+	14, // 4: rowlock.v1.GetStatusResponse.members:type_name -> rowlock.v1.Member
+	14, // 5: rowlock.v1.GetStatusResponse.self:type_name -> rowlock.v1.Member
+	49, // 6: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
+	13, // 7: rowlock.v1.GetStatusResponse.timeline:type_name -> rowlock.v1.Timeline
+	51, // 8: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
+	49, // 9: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
+	9,  // 10: rowlock.v1.GetStatusResponse.condition:type_name -> rowlock.v1.Condition
+	8,  // 11: rowlock.v1.GetStatusResponse.problems:type_name -> rowlock.v1.MemberProblem
+	12, // 12: rowlock.v1.Condition.memory:type_name -> rowlock.v1.MemoryStatus
+	11, // 13: rowlock.v1.Condition.clock:type_name -> rowlock.v1.ClockStatus
+	10, // 14: rowlock.v1.Condition.damage:type_name -> rowlock.v1.Damage
+	49, // 15: rowlock.v1.Condition.scrubbed_at:type_name -> google.protobuf.Timestamp
+	49, // 16: rowlock.v1.Condition.repaired_at:type_name -> google.protobuf.Timestamp
+	49, // 17: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
+	52, // 18: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
+	52, // 19: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
+	19, // 20: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
+	14, // 21: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
+	9,  // 22: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
+	14, // 23: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
+	14, // 24: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
+	49, // 25: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
+	49, // 26: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
+	14, // 27: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
+	36, // 28: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
+	9,  // 29: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
+	48, // 30: rowlock.v1.DescribeResponse.reaches:type_name -> rowlock.v1.DescribeResponse.ReachesEntry
+	49, // 31: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
+	14, // 32: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
+	14, // 33: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
+	6,  // 34: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
+	17, // 35: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
+	20, // 36: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
+	22, // 37: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
+	24, // 38: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
+	26, // 39: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
+	28, // 40: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
+	30, // 41: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
+	15, // 42: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
+	32, // 43: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
+	34, // 44: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
+	37, // 45: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
+	39, // 46: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
+	43, // 47: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
+	45, // 48: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
+	41, // 49: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
+	2,  // 50: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
+	0,  // 51: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
+	53, // 52: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
+	4,  // 53: rowlock.v1.PeerService.ReadTokenUses:input_type -> rowlock.v1.ReadTokenUsesRequest
+	7,  // 54: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
+	18, // 55: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
+	21, // 56: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
+	23, // 57: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
+	25, // 58: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
+	27, // 59: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
+	29, // 60: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
+	31, // 61: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
+	16, // 62: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
+	33, // 63: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
+	35, // 64: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
+	38, // 65: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
+	40, // 66: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
+	44, // 67: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
+	46, // 68: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
+	42, // 69: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
+	3,  // 70: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
+	1,  // 71: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
+	54, // 72: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
+	5,  // 73: rowlock.v1.PeerService.ReadTokenUses:output_type -> rowlock.v1.ReadTokenUsesResponse
+	54, // [54:74] is the sub-list for method output_type
+	34, // [34:54] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_cluster_proto_init() }
@@ -3349,14 +3430,14 @@ func file_rpc_rowlockv1_cluster_proto_init() {
 	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_output_proto_init()
 	file_rpc_rowlockv1_cluster_proto_msgTypes[7].OneofWrappers = []any{}
-	file_rpc_rowlockv1_cluster_proto_msgTypes[13].OneofWrappers = []any{}
+	file_rpc_rowlockv1_cluster_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_cluster_proto_rawDesc), len(file_rpc_rowlockv1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -543,8 +543,10 @@ type BackupHealth struct {
 	// For the log archive, the age of the oldest change that is not archived, and the start of the continuous recovery window.
 	LagSeconds      float64                `protobuf:"fixed64,11,opt,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
 	RestorableSince *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=restorable_since,json=restorableSince,proto3" json:"restorable_since,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Set if the verdict is failing because a file at the destination is damaged.
+	Damaged       *bool `protobuf:"varint,13,opt,name=damaged,proto3,oneof" json:"damaged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupHealth) Reset() {
@@ -659,6 +661,13 @@ func (x *BackupHealth) GetRestorableSince() *timestamppb.Timestamp {
 		return x.RestorableSince
 	}
 	return nil
+}
+
+func (x *BackupHealth) GetDamaged() bool {
+	if x != nil && x.Damaged != nil {
+		return *x.Damaged
+	}
+	return false
 }
 
 // WorkerOutcomes counts the attempts that a worker's session has ended.
@@ -875,7 +884,7 @@ const file_rpc_rowlockv1_health_proto_rawDesc = "" +
 	"\x0fbreaker_warning\x18\b \x01(\tH\x00R\x0ebreakerWarning\x88\x01\x01\x12(\n" +
 	"\rbatch_warning\x18\t \x01(\tH\x01R\fbatchWarning\x88\x01\x01B\x12\n" +
 	"\x10_breaker_warningB\x10\n" +
-	"\x0e_batch_warning\"\x91\x04\n" +
+	"\x0e_batch_warning\"\xbc\x04\n" +
 	"\fBackupHealth\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
@@ -891,7 +900,10 @@ const file_rpc_rowlockv1_health_proto_rawDesc = "" +
 	" \x01(\x04R\tsizeBytes\x12\x1f\n" +
 	"\vlag_seconds\x18\v \x01(\x01R\n" +
 	"lagSeconds\x12E\n" +
-	"\x10restorable_since\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x0frestorableSince\"\x89\x02\n" +
+	"\x10restorable_since\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x0frestorableSince\x12\x1d\n" +
+	"\adamaged\x18\r \x01(\bH\x00R\adamaged\x88\x01\x01B\n" +
+	"\n" +
+	"\b_damaged\"\x89\x02\n" +
 	"\x0eWorkerOutcomes\x12\x1c\n" +
 	"\tcompleted\x18\x01 \x01(\x04R\tcompleted\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x04R\x06failed\x120\n" +
@@ -967,6 +979,7 @@ func file_rpc_rowlockv1_health_proto_init() {
 	}
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_health_proto_msgTypes[3].OneofWrappers = []any{}
+	file_rpc_rowlockv1_health_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

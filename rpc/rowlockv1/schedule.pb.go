@@ -787,8 +787,10 @@ type ScheduleTick struct {
 	MissedTicks   uint32                 `protobuf:"varint,8,opt,name=missed_ticks,json=missedTicks,proto3" json:"missed_ticks,omitempty"`
 	LastNominalAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_nominal_at,json=lastNominalAt,proto3" json:"last_nominal_at,omitempty"`
 	// Instead of task_id, the workflow or batch that was created or that blocked the tick.
-	WorkflowId    string `protobuf:"bytes,10,opt,name=workflow_id,json=workflowId,proto3" json:"workflow_id,omitempty"`
-	BatchId       string `protobuf:"bytes,11,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
+	WorkflowId string `protobuf:"bytes,10,opt,name=workflow_id,json=workflowId,proto3" json:"workflow_id,omitempty"`
+	BatchId    string `protobuf:"bytes,11,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
+	// Set if the tick fired, and replaced a waiting run whose kind or payload was outdated.
+	ReplacedRun   *bool `protobuf:"varint,12,opt,name=replaced_run,json=replacedRun,proto3,oneof" json:"replaced_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -898,6 +900,13 @@ func (x *ScheduleTick) GetBatchId() string {
 		return x.BatchId
 	}
 	return ""
+}
+
+func (x *ScheduleTick) GetReplacedRun() bool {
+	if x != nil && x.ReplacedRun != nil {
+		return *x.ReplacedRun
+	}
+	return false
 }
 
 type PutScheduleRequest struct {
@@ -2664,7 +2673,7 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"on_success\x18\x03 \x01(\v2\x13.rowlock.v1.NewTaskR\tonSuccess\x12.\n" +
 	"\bon_death\x18\x04 \x01(\v2\x13.rowlock.v1.NewTaskR\aonDeath\x124\n" +
 	"\von_complete\x18\x05 \x01(\v2\x13.rowlock.v1.NewTaskR\n" +
-	"onComplete\"\x8c\x03\n" +
+	"onComplete\"\xc5\x03\n" +
 	"\fScheduleTick\x129\n" +
 	"\n" +
 	"nominal_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tnominalAt\x12\x18\n" +
@@ -2679,7 +2688,9 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\vworkflow_id\x18\n" +
 	" \x01(\tR\n" +
 	"workflowId\x12\x19\n" +
-	"\bbatch_id\x18\v \x01(\tR\abatchId\"\xeb\n" +
+	"\bbatch_id\x18\v \x01(\tR\abatchId\x12&\n" +
+	"\freplaced_run\x18\f \x01(\bH\x00R\vreplacedRun\x88\x01\x01B\x0f\n" +
+	"\r_replaced_run\"\xeb\n" +
 	"\n" +
 	"\x12PutScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
@@ -2991,6 +3002,7 @@ func file_rpc_rowlockv1_schedule_proto_init() {
 	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_schedule_proto_msgTypes[3].OneofWrappers = []any{}
+	file_rpc_rowlockv1_schedule_proto_msgTypes[6].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[8].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[14].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[16].OneofWrappers = []any{}

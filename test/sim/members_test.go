@@ -224,6 +224,10 @@ func TestRemovedMemberSaysSo(t *testing.T) {
 						t.Errorf("the %s does not report the removal: %.200q", where, text)
 					}
 				}
+				status, err := rowlockv1.NewClusterServiceClient(connTo(t, p, m)).GetStatus(t.Context(), &rowlockv1.GetStatusRequest{})
+				if problems := status.GetProblems(); len(problems) == 0 || problems[0].GetCode() != "removed" {
+					t.Errorf("got the problems %v (%v), want the removal first", problems, err)
+				}
 				m.Kill()
 				m.Start()
 				c.AwaitVoters(3)

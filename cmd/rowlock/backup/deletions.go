@@ -2,13 +2,12 @@ package backup
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/internal/render"
+	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
 )
@@ -36,7 +35,7 @@ func deletionsIn(audit []task.AuditRecord, span logarchive.Span) (list []deletio
 		if r.Position.Index <= span.From.Index || r.Position.Index > span.To.Index {
 			break // This record and all older ones precede the span, or were restored from another cluster.
 		}
-		if r.Changed > 0 && r.Code.Err() == nil && removesTasks(r.Action) {
+		if r.Changed > 0 && r.Code.Err() == nil && message.AuditAction(r.Action).RemovesTasks() {
 			target := task.AuditTargetText(r.Target)
 			list = append(list, deletion{At: at, Who: r.Who, Action: r.Action, Target: target, ToIndex: r.Position.Index - 1})
 		}
@@ -44,18 +43,10 @@ func deletionsIn(audit []task.AuditRecord, span logarchive.Span) (list []deletio
 	return list
 }
 
-// removesTasks reports whether an action of the audit log can remove live tasks.
-func removesTasks(action string) bool {
-	return slices.Contains([]string{
-		"purge queue", "delete queue", "delete tasks", "cancel tasks", "cancel workflow", "cancel batch",
-		"start operation delete", "start operation cancel",
-	}, action)
-}
-
 // concerns reports whether the deletion may have affected a queue. An empty name stands for any
 // queue.
 func (d deletion) concerns(queue string) bool {
-	return queue == "" || !strings.HasSuffix(d.Action, " queue") || d.Target == queue
+	return queue == "" || !message.AuditAction(d.Action).RemovesFromOneQueue() || d.Target == queue
 }
 
 func (d deletion) String() string {

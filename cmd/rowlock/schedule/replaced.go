@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
@@ -26,7 +25,7 @@ func replacedBy(ctx context.Context, c *cli.Connection, schedule, runID string) 
 	own := slices.IndexFunc(runs, func(t *rowlockv1.ScheduleTick) bool {
 		return cmp.Or(t.GetTaskId(), t.GetWorkflowId(), t.GetBatchId()) == runID
 	})
-	if own < 0 || !strings.Contains(runs[own].GetMessage(), "replaced a waiting run") {
+	if own < 0 || !runs[own].GetReplacedRun() {
 		return nil
 	}
 	var cancelledAt time.Time // the same for all runs that were replaced together

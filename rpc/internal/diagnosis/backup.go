@@ -30,6 +30,8 @@ type BackupStatus struct {
 	// series of failures began.
 	Problem      string
 	FailingSince time.Time
+	// Damaged is set if the problem is a damaged file at the destination.
+	Damaged bool
 	// LogVerified and RestorableSince describe a log archive at the same destination.
 	LogVerified, RestorableSince time.Time
 }
@@ -69,6 +71,9 @@ func backupHealth(b *BackupStatus, suspended bool, now time.Time) *pb.BackupHeal
 	case b.Problem != "":
 		out.Verdict = verdictFailing
 		out.Reason = fmt.Sprintf("Backups are failing, and %s: %s.", last, b.Problem)
+		if b.Damaged {
+			out.Damaged = new(true)
+		}
 	case out.GetOverdue():
 		out.Verdict = verdictOverdue
 		out.Reason = fmt.Sprintf("A backup is due every %s, but %s.", b.Every, last)
@@ -106,6 +111,9 @@ func archiveHealth(a *raftfsm.ArchiveStatus, now time.Time) *pb.BackupHealth {
 		out.Verdict = verdictFailing
 		out.Reason = fmt.Sprintf("Archiving the log is failing: %s.", a.Problem)
 		out.FailingSince = knownTime(a.FailingSince)
+		if a.Damaged {
+			out.Damaged = new(true)
+		}
 	case out.GetOverdue():
 		out.Verdict = verdictOverdue
 		out.Reason = fmt.Sprintf("The log archive is %s behind.", behind)

@@ -55,3 +55,14 @@ func TestBackupVerdicts(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyACurrentFailureIsDamage(t *testing.T) {
+	t.Parallel()
+	for problem, want := range map[string]bool{"bad checksum": true, "": false} {
+		backups := backupHealth(&BackupStatus{Problem: problem, Damaged: true}, false, time.Now())
+		archive := archiveHealth(&raftfsm.ArchiveStatus{Active: true, Problem: problem, Damaged: true}, time.Now())
+		if backups.GetDamaged() != want || archive.GetDamaged() != want {
+			t.Errorf("got %v and %v, want damaged=%t", backups, archive, want)
+		}
+	}
+}

@@ -66,6 +66,8 @@ def decode(member: Member, response: Response) -> Any:
         rejected = e.status in _REJECTED or e.reason in ("not_leader", "stopping", "feature_level", "second_cluster", *FORGOTTEN)
         details = message.get("details")
         raise Failure(e, uncertain=not rejected, stay=isinstance(details, dict) and details.get("retry") == "here")
+    if response.reason == "forming":  # a member answers in plain text until it has an API
+        raise Failure(errors.UnavailableError(f"the server at {member} is starting, and waits for its cluster"), uncertain=True)
     raise of_proxy(member, response.status, response.body, retry_after)
 
 
@@ -73,8 +75,6 @@ def of_proxy(member: Member, status: int, body: bytes = b"", retry_after: float 
     """Classify a response that is not from the API, by its status."""
     excerpt = " ".join(re.sub(r"<[^>]*>", " ", body[:1000].decode("utf-8", "replace")).split())[:200]
     text = f"{member} returned HTTP {status}, which is not a Rowlock response" + (f": {excerpt}" if excerpt else "")
-    if status == 503 and excerpt == "this server waits for its cluster":  # a member answers in plain text until it has an API
-        text = f"the server at {member} is starting, and waits for its cluster"
     if status == 400 and re.search("to an HTTPS server|sent to HTTPS port", excerpt):
         text = f"the server at {member} requires TLS: {member.advice.turn_on_tls}"
         return Failure(errors.DeniedError(text), setup=True)

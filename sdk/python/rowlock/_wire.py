@@ -47,15 +47,21 @@ class NotHTTPError(Exception):
 class Response:
     """A complete response. The `on_` methods are the callbacks of httptools."""
 
-    def __init__(self, status: int = 0, retry_after: str = "", body: bytes = b"") -> None:
+    def __init__(self, status: int = 0, retry_after: str = "", body: bytes = b"", reason: str = "") -> None:
         self.status = status
         self.retry_after = retry_after
+        self.reason = reason  # of a server's refusal in plain text
         self.parts = [body] if body else []
         self.reusable = False
         self.echo = ""
         self._framed = False  # the end of the body does not depend on the connection closing
         self._complete = False
         self._parser: Any = None
+
+    @classmethod
+    def of(cls, status: int, header: Callable[[str, str], str], body: bytes) -> Response:
+        """Convert a response that another library has read. `header` takes a name and a default."""
+        return cls(status, header("Retry-After", ""), body, header("Rowlock-Error", ""))
 
     @property
     def body(self) -> bytes:
@@ -89,6 +95,8 @@ class Response:
             self._framed = True
         elif name == b"retry-after":
             self.retry_after = value.decode("latin-1")
+        elif name == b"rowlock-error":
+            self.reason = value.decode("latin-1")
         elif name == b"rowlock-echo":
             self.echo = value.decode("latin-1")
 
@@ -204,7 +212,7 @@ class Connection:
     def _read(self, check: Callable[[], None]) -> Response:
         if httptools is None:
             stream = self.stream(check)
-            response = Response(stream.status, stream.headers.get("Retry-After", ""), stream.read())
+            response = Response.of(stream.status, stream.headers.get, stream.read())
             response.reusable, response.echo = not stream.will_close, stream.headers.get(ECHO, "")
             return response
         return Response().parse(partial(self.receive, check), check)

@@ -110,6 +110,6 @@ class Reissued(CommandTest):
         self.assertEqual([c["task_id"] for body in bodies for c in json.loads(body)["chunks"]], ["1", "2"])
 
     def test_a_member_that_waits_for_its_cluster(self) -> None:
-        url = self.proxy(lambda *_: (503, b"this server waits for its cluster\n"))
+        url = self.proxy(lambda *_: (503, b"not yet\n", ("Rowlock-Error", "forming")))
         with Client(url) as client, self.assertRaisesRegex(UnavailableError, "is starting, and waits for its cluster"):
             client.call("GET", "/v1/queues", retry_for=0.0)

@@ -3,7 +3,7 @@
 import { ScrollText } from "lucide";
 import { useState } from "preact/hooks";
 import { get } from "../api";
-import { changedTasks, operationIn, targetNames } from "../audit-target";
+import { targetNames } from "../audit-target";
 import { count } from "../format";
 import type { Failure } from "../http";
 import { keepAge, useHeld, usePoll } from "../query";
@@ -123,15 +123,15 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
                     <Target of={r} />
                     {r.changes.length > 0 && (
                       <ul class="audit-changes">
-                        {r.changes.map((change) => (
-                          <Change key={change} text={change} />
+                        {r.changes.map((change, i) => (
+                          <Change key={change} text={change} operation={i === r.changes.length - 1 ? r.operation_id : undefined} />
                         ))}
                       </ul>
                     )}
                     {r.reason && <div class="faint">“{r.reason}”</div>}
                     {r.error && <div class="error">{r.error}</div>}
                   </td>
-                  <td class="n spare">{changedTasks(r) > 0 ? count(changedTasks(r)) : <span class="faint">–</span>}</td>
+                  <td class="n spare">{Number(r.changed_tasks) > 0 ? count(Number(r.changed_tasks)) : <span class="faint">–</span>}</td>
                 </tr>
               ))}
             </tbody>
@@ -152,9 +152,8 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
 
 const capital = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 
-function Change({ text }: { text: string }) {
-  const operation = operationIn(text);
-  return <li>{operation ? <a href={href(["operations", operation.id])}>{text}</a> : text}</li>;
+function Change({ text, operation }: { text: string; operation: string | undefined }) {
+  return <li>{operation ? <a href={href(["operations", operation])}>{text}</a> : text}</li>;
 }
 
 const pages: Record<string, string> = {
