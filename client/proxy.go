@@ -30,14 +30,17 @@ func (p *pool) errorOf(err error) *Error {
 	if e == nil || e.Reason != "" {
 		return e
 	}
+	// matches text: gRPC reports the HTTP status only in the message.
 	if match := httpStatus.FindStringSubmatch(e.Message); match != nil {
 		status, _ := strconv.Atoi(match[1]) // three digits
 		e = &Error{Code: e.Code, Message: htmlBody.ReplaceAllString(e.Message, "$1")}
 		return p.ofProxy(status, e)
 	}
+	// matches text: gRPC has no type for a broken stream.
 	if e.Code == codes.Internal && brokenStream.MatchString(e.Message) {
 		return &Error{Code: codes.Unavailable, Message: e.Message}
 	}
+	// matches text: gRPC has no type for a failed handshake.
 	if p.config.TransportCredentials == nil && !p.served.Load() && rejectedPlaintext.MatchString(e.Message) {
 		return &Error{Code: e.Code, Message: "the server may require TLS, which this client does not use: " + e.Message}
 	}

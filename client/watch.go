@@ -174,6 +174,7 @@ func (w *watcher) shouldResume(ctx context.Context, failure error, accepted bool
 		}
 		w.client.pool.skip()
 		return true, nil
+	// matches text: gRPC converts io.EOF to a status.
 	case e.Code == codes.Unknown && e.Message == "EOF", e.Code == codes.Internal, e.Code == codes.Canceled:
 		// The stream broke in transit, or was cancelled because the server stopped responding.
 		e.Code = codes.Unavailable

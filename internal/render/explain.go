@@ -49,6 +49,7 @@ func (r *Reason) text(now time.Time) string {
 		return r.Message
 	}
 	when := r.Until.UTC().Format(time.DateTime) + " UTC"
+	// matches text: only to avoid naming the time twice.
 	if before, after, says := strings.Cut(r.Message, when); says {
 		return fmt.Sprintf("%s%s (in %s)%s", before, when, Span(max(r.Until.Sub(now), 0)), after)
 	}

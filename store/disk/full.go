@@ -34,6 +34,7 @@ func NoSpace(err error) error {
 	}
 	if text := err.Error(); strings.HasPrefix(text, "file resize error: ") {
 		for _, e := range fullErrnos {
+			// matches text: bbolt does not wrap this error.
 			if strings.HasSuffix(text, e.Error()) {
 				return fmt.Errorf("%w: %w", ErrNoSpace, err)
 			}

@@ -68,8 +68,8 @@ func compileMixed(env *cel.Env, text string, issues *cel.Issues) *cel.Ast {
 // isAboutMixedNumbers reports whether CEL has rejected a call for having an integer and a double as
 // its operands.
 func isAboutMixedNumbers(issue *cel.Error) bool {
-	return strings.Contains(issue.Message, "'(int, double)'") ||
-		strings.Contains(issue.Message, "'(double, int)'")
+	// matches text: CEL reports the operand types only in the message.
+	return strings.Contains(issue.Message, "'(int, double)'") || strings.Contains(issue.Message, "'(double, int)'")
 }
 
 // wrapNumbers wraps dyn() around each numeric literal that is an operand of arithmetic, == or !=.

@@ -19,7 +19,7 @@ func load(t *testing.T, dir string) []Package {
 func check(t *testing.T, packages []Package) []string {
 	t.Helper()
 	broken := append(Imports(packages), Links(packages)...)
-	for _, source := range []func([]Package) ([]string, error){Purity, Smells, OldGates, Readers, Suggestions} {
+	for _, source := range []func([]Package) ([]string, error){Purity, Smells, OldGates, Readers, Suggestions, Messages} {
 		found, err := source(packages)
 		if err != nil {
 			t.Fatal(err)
@@ -70,6 +70,8 @@ func TestEveryRuleCanFail(t *testing.T) {
 		"machine.go:10:9: time.Now: the core reads no clock",
 		"advice.go:11:9: a suggested command has step without",
 		"advice.go:15:9: a suggested command has dir without",
+		"message.go:10:38: a message is recognized by its text",
+		"message.go:12:38: a message is recognized by its text",
 		"level.go:9:19: task.LevelOld: every cluster has reached this level",
 		"level.go:10:19: levelOwn: every cluster",
 		"level.go:11:19: 2: every cluster",

@@ -78,6 +78,7 @@ func exitCode(err error) int {
 	}
 	if failed, ok := errors.AsType[*steps.StepFailedError](err); ok {
 		text := failed.Code
+		// matches text: failures that were stored without a code have only the message.
 		if match := recordedCode.FindStringSubmatch(failed.Message); text == "" && match != nil {
 			text = match[1]
 		}

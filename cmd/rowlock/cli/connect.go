@@ -304,6 +304,7 @@ func (f *ClientFlags) explainTransportError(
 			return status.Error(codes.Unauthenticated, missing)
 		}
 	}
+	// matches text: gRPC keeps only the text of a TLS error.
 	if strings.Contains(result.Message(), "first record does not look like a TLS handshake") {
 		return status.Errorf(codes.Unauthenticated,
 			"the server at %s does not use TLS: omit --tls-ca and --tls-cert", addr)

@@ -30,6 +30,7 @@ func HasBegun(dataDir string) (bool, error) {
 // DataDirError adds the data directory to err, and a hint if another process has locked the
 // directory.
 func DataDirError(dataDir string, err error) error {
+	// matches text: only to avoid naming the directory twice.
 	if !strings.Contains(err.Error(), dataDir) {
 		err = fmt.Errorf("data directory %s: %w", dataDir, err)
 	}

@@ -65,6 +65,7 @@ func WorkflowID(arg string) (string, error) {
 
 // AboutTask adds the task ID to err, unless the message already contains it.
 func AboutTask(id string, err error) error {
+	// matches text: only to avoid naming the task twice.
 	if err == nil || strings.Contains(err.Error(), id) {
 		return err
 	}

@@ -20,7 +20,8 @@ func PostgresConfig(dsn, name string) (config *pgconn.Config, schema string, err
 	if dsn, err = libpqURL(dsn); err == nil {
 		config, err = pgconn.ParseConfig(dsn)
 	}
-	if err != nil && strings.HasSuffix(err.Error(), "(sslmode is invalid)") { // pgconn has no value for this error
+	// matches text: pgconn has no value for this error.
+	if err != nil && strings.HasSuffix(err.Error(), "(sslmode is invalid)") {
 		return nil, "", Usagef("--dsn: sslmode or ssl is invalid: want sslmode=disable, allow, prefer, require, verify-ca or verify-full " +
 			"(for node-postgres's no-verify, use require)")
 	}
