@@ -79,7 +79,7 @@ func writeArchive(
 // archive the log. If it is not, only Index and At are set.
 func (n *Node) Archive() (ArchiveStatus, bool) {
 	var replicated task.Archived
-	n.replica.read(func(m task.View) { replicated = m.Archived() })
+	n.replica.read(func(state task.View) { replicated = state.Archived() })
 	status := ArchiveStatus{Index: replicated.Index, At: replicated.At}
 
 	archiver := n.leadership.archiver

@@ -163,5 +163,5 @@ func (b *Backup) describe(m *task.Machine, p store.Position) {
 	b.Queues = m.View().QueueCount()
 }
 
-// TimelineName returns the name that archives use for the timeline of m.
-func TimelineName(m task.View) string { return logarchive.TimelineName(m.Timeline().ID) }
+// TimelineName returns the name that archives use for the timeline of a state.
+func TimelineName(state task.View) string { return logarchive.TimelineName(state.Timeline().ID) }

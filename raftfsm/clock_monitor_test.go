@@ -100,8 +100,8 @@ func TestRewindTimeSurvivesLeaderChange(t *testing.T) {
 			ticks := fired(next, "s")
 			return len(ticks) > 0 && ticks[len(ticks)-1].Nominal <= time.Now().UnixMicro()
 		})
-		next.Inspect(func(m task.View) {
-			if v, _ := m.Task(last); time.Until(time.UnixMicro(v.RunAt)).Round(time.Hour) != 2*time.Hour {
+		next.Inspect(func(state task.View) {
+			if v, _ := state.Task(last); time.Until(time.UnixMicro(v.RunAt)).Round(time.Hour) != 2*time.Hour {
 				t.Errorf("the last task runs at %s, want in 2 hours", time.UnixMicro(v.RunAt))
 			}
 		})

@@ -132,7 +132,7 @@ func TestSessionsSurviveLeaderChanges(t *testing.T) {
 		l := g.leader()
 		alive, silent, ttl := l.openSession(t, "q"), l.openSession(t, "q"), l.config.SessionTTL
 		isOpen := func(id uint64) (ok bool) {
-			l.Inspect(func(m task.View) { _, ok = m.Session(id) })
+			l.Inspect(func(state task.View) { _, ok = state.Session(id) })
 			return ok
 		}
 		for second := range ttl*5/4/time.Second + 3 { // a new leader adds its lease and up to a quarter of the TTL

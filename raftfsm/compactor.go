@@ -162,9 +162,9 @@ type archivePin struct {
 func (p *archivePin) from(end uint64) uint64 {
 	var archived task.Archived
 	var now task.Time
-	p.replica.read(func(m task.View) {
-		archived = m.Archived()
-		now = m.Now()
+	p.replica.read(func(state task.View) {
+		archived = state.Archived()
+		now = state.Now()
 	})
 	next := archived.Index + 1
 	if archived.Index == 0 || next >= end || (p.config.Archive == nil && now-archived.At > archiveWait) {

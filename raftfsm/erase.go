@@ -174,9 +174,9 @@ func (n *Node) neededByMembers(last uint64) error {
 func (n *Node) neededByArchive(ctx context.Context, last uint64) error {
 	var archived task.Archived
 	var now task.Time
-	n.replica.read(func(m task.View) {
-		archived = m.Archived()
-		now = m.Now()
+	n.replica.read(func(state task.View) {
+		archived = state.Archived()
+		now = state.Now()
 	})
 
 	archiver := n.leadership.archiver

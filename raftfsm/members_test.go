@@ -237,7 +237,7 @@ func TestBootstrapMakesAllFoundersVoters(t *testing.T) {
 func anyCluster(c *Config) { c.ClusterID = "" }
 
 func isSuspended(n *Node) (suspended bool) {
-	n.Inspect(func(m task.View) { _, suspended = m.Suspended() })
+	n.Inspect(func(state task.View) { _, suspended = state.Suspended() })
 	return suspended
 }
 

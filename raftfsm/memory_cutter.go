@@ -124,8 +124,8 @@ func (c *errorCutter) propose(ctx context.Context, command *task.CutErrors) bool
 func (c *errorCutter) scan(ctx context.Context) (found []task.Cuttable) {
 	var after task.ID
 	for ctx.Err() == nil {
-		c.node.replica.read(func(m task.View) {
-			found, after = m.ScanCuttable(found, after, cutScanTasks)
+		c.node.replica.read(func(state task.View) {
+			found, after = state.ScanCuttable(found, after, cutScanTasks)
 		})
 		if after == 0 {
 			break
@@ -187,7 +187,7 @@ func (c *errorCutter) log(cutByQueue map[uint32]int) {
 		c.loggedAt[number] = time.Now()
 
 		var queue task.Queue
-		c.node.replica.read(func(m task.View) { queue, _ = m.QueueByNumber(number) })
+		c.node.replica.read(func(state task.View) { queue, _ = state.QueueByNumber(number) })
 		c.node.config.Logger.Warn("memory is short; cut the oldest errors of a queue's tasks",
 			"queue", queue.Name, "tasks", tasks)
 	}

@@ -213,7 +213,7 @@ func TestFinishedWorkDoesNotFillMemory(t *testing.T) {
 		}
 		eventually.True(t, "finished batches are evicted", func() bool { return n.Status().Memory.Used < budget/100*evictPercent })
 		var finished int
-		if n.Inspect(func(m task.View) { _, finished = m.GroupBytes() }); uint64(finished) < budget/100*(keepPercent-1) {
+		if n.Inspect(func(state task.View) { _, finished = state.GroupBytes() }); uint64(finished) < budget/100*(keepPercent-1) {
 			t.Errorf("only %d bytes of finished batches are kept", finished)
 		}
 	})
@@ -359,9 +359,9 @@ func TestParentResultsLeaveMemory(t *testing.T) {
 	expectEvicted := func() {
 		t.Helper()
 		cached := 0
-		g.leader().Inspect(func(m task.View) {
+		g.leader().Inspect(func(state task.View) {
 			for _, item := range items {
-				for _, p := range m.Parents(item.ID) {
+				for _, p := range state.Parents(item.ID) {
 					cached += len(p.Result)
 				}
 			}

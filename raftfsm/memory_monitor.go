@@ -165,7 +165,7 @@ func (m *memoryMonitor) evict(ctx context.Context) {
 		}
 		now := node.leadership.clock.Now()
 		var canEvict bool
-		node.replica.read(func(machine task.View) { canEvict = machine.CanEvict(command, now) })
+		node.replica.read(func(state task.View) { canEvict = state.CanEvict(command, now) })
 		if !canEvict {
 			return
 		}
@@ -183,7 +183,7 @@ func (m *memoryMonitor) logChange() {
 	switch {
 	case refusal != nil && !m.full:
 		var queue string
-		node.replica.read(func(machine task.View) { queue, _ = machine.LargestQueue() })
+		node.replica.read(func(state task.View) { queue, _ = state.LargestQueue() })
 		node.config.Logger.Warn("memory is full; new tasks are refused",
 			"largest_queue", queue, "error", refusal)
 		m.full = true

@@ -11,8 +11,8 @@ func partSizes(f task.Footprint) [len(memoryParts)]uint64 {
 }
 
 // storeFootprint copies what admission needs of a machine's memory footprint.
-func (r *replica) storeFootprint(m task.View) {
-	f := m.MemoryFootprint()
+func (r *replica) storeFootprint(state task.View) {
+	f := state.MemoryFootprint()
 	sizes := partSizes(f)
 	largest := 0
 	for i, size := range sizes {

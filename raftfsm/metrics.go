@@ -230,13 +230,13 @@ func (m *metrics) clusterGauges(n *Node) {
 			"Aggregate with `max`.",
 		func() float64 {
 			var suspended bool
-			n.replica.read(func(machine task.View) { _, suspended = machine.Suspended() })
+			n.replica.read(func(state task.View) { _, suspended = state.Suspended() })
 			return oneIf(suspended)
 		})
 	m.gauge("rowlock_timeline",
 		"The cluster's timeline: 0 initially, and higher after each restore. Aggregate with `max`.",
 		func() (id float64) {
-			n.replica.read(func(machine task.View) { id = float64(machine.Timeline().ID) })
+			n.replica.read(func(state task.View) { id = float64(state.Timeline().ID) })
 			return id
 		})
 	m.gauge("rowlock_clock_offset_seconds",
@@ -394,7 +394,7 @@ func (m *metrics) scheduleGauges(n *Node) {
 				return 0
 			}
 			var count int
-			n.replica.read(func(machine task.View) { count = machine.ScheduleCount() })
+			n.replica.read(func(state task.View) { count = state.ScheduleCount() })
 			return float64(count)
 		})
 	m.gauge("rowlock_schedule_lag_seconds",
@@ -411,7 +411,7 @@ func (n *Node) scheduleLag() time.Duration {
 
 	var due task.Time
 	var ok bool
-	n.replica.read(func(machine task.View) { due, ok = machine.NextSchedule() })
+	n.replica.read(func(state task.View) { due, ok = state.NextSchedule() })
 	if !ok {
 		return 0
 	}

@@ -52,10 +52,10 @@ func (c *memoryCollector) Collect(ch chan<- prometheus.Metric) {
 	var queue string
 	var queueBytes, full uint64
 	var cuts map[string]task.ErrorCuts
-	c.guard.replica.read(func(m task.View) {
-		f = m.MemoryFootprint()
-		queue, queueBytes = m.LargestQueue()
-		cuts = maps.Collect(m.ErrorCuts())
+	c.guard.replica.read(func(state task.View) {
+		f = state.MemoryFootprint()
+		queue, queueBytes = state.LargestQueue()
+		cuts = maps.Collect(state.ErrorCuts())
 	})
 	if c.guard.refusal() != nil {
 		full = 1

@@ -105,18 +105,18 @@ func (c *quotaCollector) collectLimit(
 func (g *quotaGuard) snapshot() (quotas []task.Quota, refused map[limitKey]refusals) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.replica.read(func(m task.View) {
-		quotas = m.Quotas()
-		g.forgetDeletedQuotas(m)
+	g.replica.read(func(state task.View) {
+		quotas = state.Quotas()
+		g.forgetDeletedQuotas(state)
 	})
 	return quotas, maps.Clone(g.refusals)
 }
 
 // forgetDeletedQuotas drops what the guard has recorded for quotas that no longer exist. The caller
 // holds g.mu.
-func (g *quotaGuard) forgetDeletedQuotas(m task.View) {
+func (g *quotaGuard) forgetDeletedQuotas(state task.View) {
 	deleted := func(pattern string) bool {
-		_, exists := m.Quota(pattern)
+		_, exists := state.Quota(pattern)
 		return !exists
 	}
 	maps.DeleteFunc(g.refusals, func(k limitKey, _ refusals) bool { return deleted(k.pattern) })

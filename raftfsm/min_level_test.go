@@ -152,8 +152,8 @@ func TestRewindIsCompletedBeforeTheRaise(t *testing.T) {
 		if lead := g.lead(); lead != 0 {
 			t.Errorf("the state time is %s ahead, want 0", lead)
 		}
-		m.Inspect(func(m task.View) {
-			if last, _ := m.Task(lastDelayed); time.Until(time.UnixMicro(last.RunAt)).Round(time.Hour) != 2*time.Hour {
+		m.Inspect(func(state task.View) {
+			if last, _ := state.Task(lastDelayed); time.Until(time.UnixMicro(last.RunAt)).Round(time.Hour) != 2*time.Hour {
 				t.Errorf("the last task runs at %s, want in 2 hours", time.UnixMicro(last.RunAt))
 			}
 		})

@@ -58,7 +58,7 @@ func plan(p task.OperationPlan) *task.StartOperation {
 }
 
 func (g *testCluster) operation(id task.ID) (op task.Operation) {
-	g.leader().Inspect(func(m task.View) { op, _ = m.Operation(id) })
+	g.leader().Inspect(func(state task.View) { op, _ = state.Operation(id) })
 	return op
 }
 
@@ -182,8 +182,8 @@ func TestOperationCanary(t *testing.T) {
 		for _, want := range []int{1, 5, 494} { // one task, one percent, the rest
 			eventually.True(t, "the stage's tasks are retried", func() bool {
 				n := 0
-				g.leader().Inspect(func(m task.View) {
-					q, _ := m.Queue("q")
+				g.leader().Inspect(func(state task.View) {
+					q, _ := state.Queue("q")
 					n = int(q.Live[task.Pending])
 				})
 				return n == want
@@ -301,8 +301,8 @@ func TestOperationTakesDependentsFirst(t *testing.T) {
 			if x.State != task.OperationDone || x.Changed != n+1 || x.Visited != n+1 {
 				t.Errorf("%+v", x)
 			}
-			g.leader().Inspect(func(m task.View) {
-				if left := m.LiveTasks(); left != 0 {
+			g.leader().Inspect(func(state task.View) {
+				if left := state.LiveTasks(); left != 0 {
 					t.Errorf("got %d tasks are left, want 0", left)
 				}
 			})

@@ -101,14 +101,14 @@ func (p *quotaPace) allows(used uint64, begun, child bool, now time.Time) bool {
 }
 
 // take gives the turn to a task if the turn is vacant, and reports whether the task now holds it.
-func (t *quotaTurn) take(m task.View, id task.ID, full *task.QuotaError, now time.Time) bool {
+func (t *quotaTurn) take(state task.View, id task.ID, full *task.QuotaError, now time.Time) bool {
 	if id == t.holder {
 		return true
 	}
-	if !t.vacant(m, full, now) {
+	if !t.vacant(state, full, now) {
 		return false
 	}
-	use, _ := m.QuotaCharge(id)
+	use, _ := state.QuotaCharge(id)
 	*t = quotaTurn{holder: id, start: usageSample{bytes: use.Of(full.Limit), at: now}}
 	return true
 }
@@ -116,14 +116,14 @@ func (t *quotaTurn) take(m task.View, id task.ID, full *task.QuotaError, now tim
 // vacant reports whether the turn can pass to another task. That is the case if the holder has
 // finished, or if the holder is not running and the pace has caught up with the bytes that the
 // holder and its children have added.
-func (t *quotaTurn) vacant(m task.View, full *task.QuotaError, now time.Time) bool {
-	switch m.LiveState(t.holder) {
+func (t *quotaTurn) vacant(state task.View, full *task.QuotaError, now time.Time) bool {
+	switch state.LiveState(t.holder) {
 	case task.None:
 		return true
 	case task.Running:
 		return false
 	default:
-		held, _ := m.QuotaCharge(t.holder)
+		held, _ := state.QuotaCharge(t.holder)
 		return !t.start.ahead(held.Of(full.Limit)+t.spawned, full.Max, now)
 	}
 }
@@ -132,10 +132,10 @@ func (t *quotaTurn) vacant(m task.View, full *task.QuotaError, now time.Time) bo
 // task needs for that. The turn is nil if the pace allows the task. Otherwise the task takes the
 // turn if it is vacant.
 func (p *quotaPace) admitsTask(
-	m task.View, id task.ID, full *task.QuotaError, now time.Time,
+	state task.View, id task.ID, full *task.QuotaError, now time.Time,
 ) (bool, *quotaTurn) {
-	_, child := m.QuotaCharge(id)
-	begun := m.JournalFootprint(id) > 0
+	_, child := state.QuotaCharge(id)
+	begun := state.JournalFootprint(id) > 0
 	if p.allows(full.Used, begun, child, now) {
 		return true, nil
 	}
@@ -144,7 +144,7 @@ func (p *quotaPace) admitsTask(
 	if child {
 		turn = &p.children
 	}
-	return turn.take(m, id, full, now), turn
+	return turn.take(state, id, full, now), turn
 }
 
 // admitStep reports whether a task may start further steps. It returns an error if the task was
@@ -156,23 +156,23 @@ func (g *quotaGuard) admitStep(id task.ID) (ok bool, err error) {
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.replica.read(func(m task.View) { ok, err = g.paceStep(m, id) })
+	g.replica.read(func(state task.View) { ok, err = g.paceStep(state, id) })
 	return ok, err
 }
 
 // paceStep checks a task against each paced limit of its queue, and notes whether it must pause.
 // Its results are those of admitStep. The caller holds g.mu.
-func (g *quotaGuard) paceStep(m task.View, id task.ID) (ok bool, err error) {
-	lease := leaseOf(m, id)
+func (g *quotaGuard) paceStep(state task.View, id task.ID) (ok bool, err error) {
+	lease := leaseOf(state, id)
 	running := lease.ID != 0
 	note := g.notes[lease]
 
 	ok = true
-	for full := range m.ByteLimits(m.LiveQueue(id)) {
+	for full := range state.ByteLimits(state.LiveQueue(id)) {
 		if !running || !StepsTakeTurnsIn(&full) {
 			continue
 		}
-		ok, _ = g.paceOf(&full).admitsTask(m, id, &full, g.now())
+		ok, _ = g.paceOf(&full).admitsTask(state, id, &full, g.now())
 		if ok {
 			continue
 		}
@@ -183,7 +183,7 @@ func (g *quotaGuard) paceStep(m task.View, id task.ID) (ok bool, err error) {
 	}
 
 	note.paused = !ok
-	g.setNote(m, lease, note)
+	g.setNote(state, lease, note)
 	return ok, err
 }
 
@@ -209,14 +209,14 @@ func (r *quotaRequest) keepsPace(need *task.QuotaNeed, full *task.QuotaError) bo
 		return pace.allows(full.Used, r.hasAdded(need), false /* child */, r.now)
 	}
 
-	ok, turn := pace.admitsTask(r.machine, need.Parent, full, r.now)
+	ok, turn := pace.admitsTask(r.state, need.Parent, full, r.now)
 	if !ok || turn == nil {
 		return ok
 	}
 
 	// The parent holds the turn. One child at a time is enough for it to finish.
 	_, hasChildInRequest := r.parents[need.Parent]
-	if hasChildInRequest || r.machine.AwaitsChild(need.Parent) {
+	if hasChildInRequest || r.state.AwaitsChild(need.Parent) {
 		return false
 	}
 	turn.spawned += need.Adds.Of(full.Limit)
@@ -231,12 +231,12 @@ type leaseNote struct {
 
 // setNote stores the note of an attempt. The notes of attempts that have ended are removed whenever
 // the map has doubled, which spreads the cost of the scan over the notes that were added.
-func (g *quotaGuard) setNote(m task.View, lease task.LeaseRef, note leaseNote) {
+func (g *quotaGuard) setNote(state task.View, lease task.LeaseRef, note leaseNote) {
 	if note == g.notes[lease] {
 		return
 	}
 	if len(g.notes) >= g.maxNotes {
-		ended := func(noted task.LeaseRef, _ leaseNote) bool { return noted != leaseOf(m, noted.ID) }
+		ended := func(noted task.LeaseRef, _ leaseNote) bool { return noted != leaseOf(state, noted.ID) }
 		maps.DeleteFunc(g.notes, ended)
 		g.maxNotes = 2*len(g.notes) + 1
 	}
@@ -244,8 +244,8 @@ func (g *quotaGuard) setNote(m task.View, lease task.LeaseRef, note leaseNote) {
 }
 
 // leaseOf returns a task's current lease, or the zero value if the task is not running.
-func leaseOf(m task.View, id task.ID) task.LeaseRef {
-	if _, token, running := m.LeaseOf(id); running {
+func leaseOf(state task.View, id task.ID) task.LeaseRef {
+	if _, token, running := state.LeaseOf(id); running {
 		return task.LeaseRef{ID: id, Token: token}
 	}
 	return task.LeaseRef{}

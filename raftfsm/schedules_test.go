@@ -46,8 +46,8 @@ func (g *testCluster) putAll(n int, expression string, policy task.SchedulePolic
 
 // fired returns the ledger of a schedule, oldest first.
 func fired(m *member, name string) (entries []task.LedgerEntry) {
-	m.replica.read(func(m task.View) {
-		newest, _ := m.ScheduleLedger(name, 0, task.MaxScheduleLedger)
+	m.replica.read(func(state task.View) {
+		newest, _ := state.ScheduleLedger(name, 0, task.MaxScheduleLedger)
 		for i := len(newest) - 1; i >= 0; i-- {
 			entries = append(entries, newest[i])
 		}
@@ -79,8 +79,8 @@ func TestSchedulesSurviveFailover(t *testing.T) {
 		}
 		g.converge()
 		made := map[string]task.ID{} // tasks by tick
-		g.leader().replica.read(func(m task.View) {
-			tasks, _ := m.List(task.ListFilter{Limit: 1 << 20, Scan: 1 << 20})
+		g.leader().replica.read(func(state task.View) {
+			tasks, _ := state.List(task.ListFilter{Limit: 1 << 20, Scan: 1 << 20})
 			for _, x := range tasks {
 				tick := fmt.Sprint(x.Schedule, x.NominalTime)
 				if made[tick] != 0 || string(x.Payload) != fmt.Sprintf("%s %d", x.Schedule, x.NominalTime/usecond) {
@@ -197,8 +197,8 @@ func BenchmarkSchedulesAtOnce(b *testing.B) {
 		}()
 		made := uint64(0)
 		for made < uint64(b.N)*n {
-			g.leader().replica.read(func(m task.View) {
-				q, _ := m.Queue("q")
+			g.leader().replica.read(func(state task.View) {
+				q, _ := state.Queue("q")
 				made = q.Enqueued
 			})
 		}

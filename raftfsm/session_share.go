@@ -19,8 +19,8 @@ type sessionShare struct {
 	since   time.Time
 }
 
-func (s *sessionShare) admits(m task.View, team task.Team, limit uint64) bool {
-	if m.MemoryFootprint().Sessions < limit {
+func (s *sessionShare) admits(state task.View, team task.Team, limit uint64) bool {
+	if state.MemoryFootprint().Sessions < limit {
 		return true
 	}
 	s.mu.Lock()
@@ -29,6 +29,6 @@ func (s *sessionShare) admits(m task.View, team task.Team, limit uint64) bool {
 		s.refused = map[task.Team]bool{}
 		s.since = time.Now()
 	}
-	s.refused[team] = s.refused[team] || !m.AdmitsSession(team, limit)
+	s.refused[team] = s.refused[team] || !state.AdmitsSession(team, limit)
 	return !s.refused[team]
 }

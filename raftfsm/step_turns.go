@@ -137,9 +137,9 @@ func (s *stepTurns) take(scarce bool, id task.ID, resumed bool) (had, has bool) 
 	}
 
 	running := false
-	s.guard.replica.read(func(m task.View) {
-		running = m.LiveState(id) == task.Running
-		s.turns = slices.DeleteFunc(s.turns, func(t stepTurn) bool { return t.ended(m, now, scarce) })
+	s.guard.replica.read(func(state task.View) {
+		running = state.LiveState(id) == task.Running
+		s.turns = slices.DeleteFunc(s.turns, func(t stepTurn) bool { return t.ended(state, now, scarce) })
 	})
 	if !running || s.freeTurns(scarce, resumed) <= 0 {
 		return had, false
@@ -165,13 +165,13 @@ func (s *stepTurns) freeTurns(scarce, resumed bool) int {
 }
 
 // ended reports whether the task has lost its turn.
-func (t stepTurn) ended(m task.View, now time.Time, scarce bool) bool {
+func (t stepTurn) ended(state task.View, now time.Time, scarce bool) bool {
 	idle := now.Sub(t.usedAt) >= turnIdleTime
-	switch m.LiveState(t.id) {
+	switch state.LiveState(t.id) {
 	case task.None: // it has finished
 		return true
 	case task.Running: // without a journal, it may be a long task that has no steps
-		journal, _ := m.Journal(t.id, 0, 0)
+		journal, _ := state.Journal(t.id, 0, 0)
 		return idle && journal.Total == 0
 	default: // it is waiting to run again; see take
 		return idle || !scarce

@@ -71,7 +71,7 @@ func (r *rewinder) applied() {
 func (r *rewinder) run(ctx context.Context) {
 	for {
 		var rewinding bool
-		r.node.replica.read(func(m task.View) { rewinding = m.RewindingTime() })
+		r.node.replica.read(func(state task.View) { rewinding = state.RewindingTime() })
 		if r.completedEarly.Swap(false) || (rewinding && r.complete(ctx)) {
 			r.node.config.Logger.Warn("the cluster's time has been set back")
 			r.saveBase(ctx)

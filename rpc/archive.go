@@ -68,7 +68,7 @@ func (s *archiveService) ReadLog(ctx context.Context, req *pb.ReadLogRequest) (*
 	out.NodeId = st.NodeID
 	out.FeatureLevel = st.FeatureLevel
 	out.StateTime = message.Timestamp(st.StateTime)
-	s.node.Inspect(func(m task.View) { out.Timeline = raftfsm.TimelineName(m) })
+	s.node.Inspect(func(state task.View) { out.Timeline = raftfsm.TimelineName(state) })
 	switch {
 	case req.GetClusterId() != "" && req.GetClusterId() != out.GetClusterId():
 		return nil, fault.New(codes.FailedPrecondition, "other_cluster", "this is cluster %s, not %s", out.GetClusterId(), req.GetClusterId())

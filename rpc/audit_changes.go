@@ -24,46 +24,46 @@ import (
 
 // describeCommand adds to an audit note what a command is about to change. It leaves the note as it
 // is unless the command changes the settings of a resource.
-func describeCommand(m task.View, command task.Command, note *node.Description) {
+func describeCommand(state task.View, command task.Command, note *node.Description) {
 	var before, after changes.Settings
 	switch c := task.Inner(command).(type) {
 	case *task.PutDocument:
-		before = storedDocumentSettings(m, c.Space, c.Name)
-		after = documentSettings(m, &task.Document{Space: c.Space, Name: c.Name, Body: c.Body})
+		before = storedDocumentSettings(state, c.Space, c.Name)
+		after = documentSettings(state, &task.Document{Space: c.Space, Name: c.Name, Body: c.Body})
 	case *task.DeleteDocument:
-		before = storedDocumentSettings(m, c.Space, c.Name)
+		before = storedDocumentSettings(state, c.Space, c.Name)
 
 	case *task.SetQueue:
-		queue, _ := m.Queue(c.Queue)
+		queue, _ := state.Queue(c.Queue)
 		before = changes.Of(queues.ViewSettings(&queue.Settings))
 		c.CopyTo(&queue.Settings)
 		after = changes.Of(queues.ViewSettings(&queue.Settings))
 	case *task.DeleteQueue:
-		queue, _ := m.Queue(c.Queue)
+		queue, _ := state.Queue(c.Queue)
 		before = changes.Of(queues.ViewSettings(&queue.Settings))
 	case *task.SetKeyLimits:
-		before, after = keySettings(m, c)
+		before, after = keySettings(state, c)
 
 	case *task.HoldTasks:
-		before, after = holdSettings(m, c)
+		before, after = holdSettings(state, c)
 	case *task.LiftHold:
-		if hold, ok := m.HoldOf(c.Queue, c.Target); ok {
+		if hold, ok := state.HoldOf(c.Queue, c.Target); ok {
 			before = heldUntil(hold.Until)
 		}
 
 	case *task.PutSchedule:
-		before = storedScheduleSettings(m, c.Name)
+		before = storedScheduleSettings(state, c.Name)
 		next := schedules.Preview(c)
-		stored, _ := m.Schedule(c.Name)
+		stored, _ := state.Schedule(c.Name)
 		next.Paused = next.Paused || stored.Paused // a paused schedule stays paused
 		after = scheduleSettings(next)
 	case *task.DeleteSchedule:
-		before = storedScheduleSettings(m, c.Name)
+		before = storedScheduleSettings(state, c.Name)
 
 	case *task.DrainSession:
-		before, after = sessionSettings(m, c.Session, "draining", note)
+		before, after = sessionSettings(state, c.Session, "draining", note)
 	case *task.CloseSession:
-		before, after = sessionSettings(m, c.Session, "evicted", note)
+		before, after = sessionSettings(state, c.Session, "evicted", note)
 
 	default:
 		return
@@ -71,16 +71,16 @@ func describeCommand(m task.View, command task.Command, note *node.Description) 
 	note.Changes = changes.Between(before, after)
 }
 
-func storedDocumentSettings(m task.View, space task.DocumentSpace, name string) changes.Settings {
-	document, ok := m.Document(space, name)
+func storedDocumentSettings(state task.View, space task.DocumentSpace, name string) changes.Settings {
+	document, ok := state.Document(space, name)
 	if !ok {
 		return nil
 	}
-	return documentSettings(m, &document)
+	return documentSettings(state, &document)
 }
 
 // documentSettings returns the settings of a quota, an alert or a token. An unreadable one has none.
-func documentSettings(m task.View, document *task.Document) changes.Settings {
+func documentSettings(state task.View, document *task.Document) changes.Settings {
 	switch document.Space {
 	case task.SpaceQuota:
 		if limits, managedBy, ok := task.ReadQuotaBody(document.Body); ok {
@@ -96,7 +96,7 @@ func documentSettings(m task.View, document *task.Document) changes.Settings {
 		}
 	case task.SpaceToken:
 		if record, err := access.Parse(*document); err == nil {
-			record.Prune(time.UnixMicro(m.Now())) // the removal of an expired token changes nothing
+			record.Prune(time.UnixMicro(state.Now())) // the removal of an expired token changes nothing
 			return tokenSettings(&record)
 		}
 	}
@@ -134,11 +134,11 @@ func tokenSettings(record *access.Record) changes.Settings {
 }
 
 // keySettings returns the limits of the fair keys that a command changes.
-func keySettings(m task.View, c *task.SetKeyLimits) (before, after changes.Settings) {
+func keySettings(state task.View, c *task.SetKeyLimits) (before, after changes.Settings) {
 	before = changes.Settings{}
 	after = changes.Settings{}
 	for _, change := range c.Keys {
-		limits := m.FairKey(c.Queue, change.Key).Limits
+		limits := state.FairKey(c.Queue, change.Key).Limits
 		addTo := func(all changes.Settings) {
 			view := &pb.FairKey{MaxRunning: limits.MaxRunning, Rate: queues.ViewRate(limits.Rate)}
 			for path, value := range changes.Of(view) {
@@ -160,12 +160,12 @@ func keySettings(m task.View, c *task.SetKeyLimits) (before, after changes.Setti
 
 // holdSettings returns the end of a target's hold. It omits the reason, which a handler may have
 // written.
-func holdSettings(m task.View, c *task.HoldTasks) (before, after changes.Settings) {
+func holdSettings(state task.View, c *task.HoldTasks) (before, after changes.Settings) {
 	until := task.Time(0)
 	if c.For != 0 {
-		until = m.Now() + c.For
+		until = state.Now() + c.For
 	}
-	hold, held := m.HoldOf(c.Queue, c.Target)
+	hold, held := state.HoldOf(c.Queue, c.Target)
 	if !held {
 		return nil, heldUntil(until)
 	}
@@ -185,8 +185,8 @@ func heldUntil(until task.Time) changes.Settings {
 	return settings
 }
 
-func storedScheduleSettings(m task.View, name string) changes.Settings {
-	schedule, ok := m.Schedule(name)
+func storedScheduleSettings(state task.View, name string) changes.Settings {
+	schedule, ok := state.Schedule(name)
 	if !ok {
 		return nil
 	}
@@ -208,9 +208,9 @@ func scheduleSettings(schedule *task.Schedule) changes.Settings {
 
 // sessionSettings returns the state of a worker's session, and makes the worker the note's target.
 func sessionSettings(
-	m task.View, id uint64, next string, note *node.Description,
+	view task.View, id uint64, next string, note *node.Description,
 ) (before, after changes.Settings) {
-	session, open := m.Session(id)
+	session, open := view.Session(id)
 	if !open {
 		return nil, nil
 	}

@@ -71,10 +71,10 @@ func (s *clusterService) GetStatus(ctx context.Context, req *pb.GetStatusRequest
 	if req.GetProbe() && out.GetLeaderId() == "" {
 		s.probe(ctx, &st, out.GetMembers())
 	}
-	s.node.Inspect(func(m task.View) {
-		out.LiveTasks = m.LiveTasks()
-		out.Timeline = viewTimeline(m.Timeline())
-		if why, suspended := m.Suspended(); suspended {
+	s.node.Inspect(func(state task.View) {
+		out.LiveTasks = state.LiveTasks()
+		out.Timeline = viewTimeline(state.Timeline())
+		if why, suspended := state.Suspended(); suspended {
 			out.SuspendedSince = message.Timestamp(why.Since)
 			out.SuspendedWhy = why.Why
 		}

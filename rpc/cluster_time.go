@@ -25,9 +25,9 @@ func (s *clusterService) RewindTime(ctx context.Context, req *pb.RewindTimeReque
 		return nil, err
 	}
 	out := &pb.RewindTimeResponse{ClusterTime: timestamppb.New(lead.Cluster), AgreedTime: timestamppb.New(lead.Agreed), Ahead: lead.Ahead}
-	s.node.Inspect(func(m task.View) {
-		out.LiveTasks = m.LiveTasks()
-		out.Schedules = uint64(m.ScheduleCount())
+	s.node.Inspect(func(state task.View) {
+		out.LiveTasks = state.LiveTasks()
+		out.Schedules = uint64(state.ScheduleCount())
 	})
 	if !lead.Ahead || req.GetDryRun() {
 		return out, nil
@@ -43,7 +43,7 @@ func (s *clusterService) RewindTime(ctx context.Context, req *pb.RewindTimeReque
 func (s *clusterService) awaitRewind(ctx context.Context) error {
 	for {
 		var rewinding bool
-		s.node.Inspect(func(m task.View) { rewinding = m.RewindingTime() })
+		s.node.Inspect(func(state task.View) { rewinding = state.RewindingTime() })
 		if !rewinding {
 			return nil
 		}

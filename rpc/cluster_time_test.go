@@ -36,7 +36,7 @@ func TestRewindTime(t *testing.T) {
 		time.Sleep(time.Second)
 		m.Must(m.Node.Propose(m.Ctx(), &task.Cancel{IDs: []task.ID{id}}))
 		m.Until("the task is on disk", func() (saved bool) {
-			m.Node.Inspect(func(m task.View) { _, inMemory := m.Task(id); saved = !inMemory })
+			m.Node.Inspect(func(state task.View) { _, inMemory := state.Task(id); saved = !inMemory })
 			return saved
 		})
 

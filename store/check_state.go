@@ -322,12 +322,12 @@ func (c *check) checkMachine(file string, view *View) error {
 	return c.ctx.Err()
 }
 
-// forEachQueue calls visit for each queue of m, in the order of their names.
-func forEachQueue(m task.View, visit func(*task.Queue)) {
+// forEachQueue calls visit for each queue, in the order of their names.
+func forEachQueue(state task.View, visit func(*task.Queue)) {
 	const pageSize = 1000
 	after := ""
 	for {
-		queues := m.Queues(after, pageSize)
+		queues := state.Queues(after, pageSize)
 		for i := range queues {
 			visit(&queues[i])
 			after = queues[i].Name

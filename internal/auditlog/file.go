@@ -138,9 +138,9 @@ func (f *File) Write() (err error) {
 func (f *File) next() (part []task.AuditRecord, continues bool) {
 	last := f.last.Sequence
 	var newest []task.AuditRecord
-	f.Inspect(func(m task.View) {
-		part = m.Audit(last-min(last, 1), filePart)
-		newest = m.AuditBefore(0, 1)
+	f.Inspect(func(state task.View) {
+		part = state.Audit(last-min(last, 1), filePart)
+		newest = state.AuditBefore(0, 1)
 	})
 	switch {
 	case len(part) == 0: // a member that only lags has no record that is later than the file's

@@ -170,9 +170,9 @@ func (d *differ) finish(a, b *extract.Source) (Difference, error) {
 }
 
 // queuesOf returns the mode and settings of each queue.
-func queuesOf(m task.View) map[string]any {
+func queuesOf(state task.View) map[string]any {
 	out := map[string]any{}
-	for _, q := range m.Queues("", math.MaxInt) {
+	for _, q := range state.Queues("", math.MaxInt) {
 		out[q.Name] = struct {
 			Mode     task.QueueMode
 			Settings task.QueueSettings
@@ -182,9 +182,9 @@ func queuesOf(m task.View) map[string]any {
 }
 
 // schedulesOf returns the definition of each schedule, without its progress.
-func schedulesOf(m task.View) map[string]any {
+func schedulesOf(state task.View) map[string]any {
 	out := map[string]any{}
-	for _, s := range m.Schedules("", "", math.MaxInt) {
+	for _, s := range state.Schedules("", "", math.MaxInt) {
 		out[s.Name] = struct {
 			Spec     task.ScheduleSpec
 			Policy   task.SchedulePolicy

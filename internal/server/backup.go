@@ -38,11 +38,11 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 	s.ClusterID = func() string { return n.Status().ClusterID }
 	s.Leads = func() bool {
 		var suspended bool
-		n.Inspect(func(m task.View) { _, suspended = m.Suspended() })
+		n.Inspect(func(state task.View) { _, suspended = state.Suspended() })
 		return n.Serving() && !suspended
 	}
 	s.Unused = func() (unused bool) {
-		n.Inspect(func(m task.View) { unused = raftfsm.Unused(m) })
+		n.Inspect(func(state task.View) { unused = raftfsm.Unused(state) })
 		return unused
 	}
 	s.Failures = backupFailures{n}
@@ -118,8 +118,8 @@ const backupFailureDocument = "backup-failure"
 type backupFailures struct{ node *raftfsm.Node }
 
 func (b backupFailures) Load() (f backup.Failure) {
-	b.node.Inspect(func(m task.View) {
-		if d, ok := m.Document(task.SpaceSetting, backupFailureDocument); ok {
+	b.node.Inspect(func(state task.View) {
+		if d, ok := state.Document(task.SpaceSetting, backupFailureDocument); ok {
 			_ = json.Unmarshal(d.Body, &f) // the next attempt replaces an unreadable record
 		}
 	})

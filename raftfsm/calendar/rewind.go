@@ -8,10 +8,10 @@ import (
 // RewindStep returns the next step of the rewind in progress, with the first ticks of the schedules
 // that it corrects. It returns nil if no rewind is in progress. A schedule that this member cannot
 // evaluate keeps its next tick.
-func RewindStep(read func(fn func(m task.View))) *task.StepRewindTime {
+func RewindStep(read func(fn func(state task.View))) *task.StepRewindTime {
 	var to task.Time
 	var schedules []task.DueSchedule
-	read(func(m task.View) { to, schedules = m.TimeRewind(fireBatch) })
+	read(func(state task.View) { to, schedules = state.TimeRewind(fireBatch) })
 	if to == 0 {
 		return nil
 	}

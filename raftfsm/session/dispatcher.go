@@ -51,7 +51,7 @@ func (s *Keeper) settle(d Dispatcher, ids []uint64) (settled []uint64) {
 
 // unstarted returns a session's leases whose tasks are not known to have started.
 func (s *Keeper) unstarted(id uint64) (leases []task.LeaseRef) {
-	s.member.Read(func(m task.View) { leases = m.SessionLeases(id) })
+	s.member.Read(func(state task.View) { leases = state.SessionLeases(id) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := s.sessions[id]

@@ -72,7 +72,7 @@ func (s *Keeper) ExpireLocal() {
 		return
 	}
 	var open []task.Session
-	s.member.Read(func(m task.View) { open = m.Sessions() })
+	s.member.Read(func(state task.View) { open = state.Sessions() })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range open {
@@ -97,9 +97,9 @@ func (s *Keeper) hostedSessions() (hosted []task.Session) {
 	if len(ids) == 0 {
 		return nil
 	}
-	s.member.Read(func(m task.View) {
+	s.member.Read(func(state task.View) {
 		for _, id := range ids {
-			if stored, open := m.Session(id); open {
+			if stored, open := state.Session(id); open {
 				hosted = append(hosted, stored)
 			}
 		}

@@ -71,7 +71,7 @@ func (x *keeperTest) proposals() []*task.ExpireSessions {
 }
 
 func (x *keeperTest) isOpen(id uint64) (open bool) {
-	x.readState(func(m task.View) { _, open = m.Session(id) })
+	x.readState(func(state task.View) { _, open = state.Session(id) })
 	return open
 }
 
@@ -157,7 +157,7 @@ func TestSessionsExpire(t *testing.T) {
 		}
 		for i, l := range leased {
 			var got task.Task
-			x.readState(func(m task.View) { got, _ = m.Task(l.ID) })
+			x.readState(func(state task.View) { got, _ = state.Task(l.ID) })
 			if (got.WorkerDeaths == 1) != (i == 1) {
 				t.Errorf("task %d has seen %d deaths", i, got.WorkerDeaths)
 			}
@@ -280,7 +280,7 @@ func TestNewLeaderGrantsFullTTL(t *testing.T) {
 		}
 		synctest.Sleep(10 * time.Second)
 		left := 0
-		x.readState(func(m task.View) { left = len(m.Sessions()) })
+		x.readState(func(state task.View) { left = len(state.Sessions()) })
 		if left != 0 || len(x.proposals()) < 5 {
 			t.Fatalf("%d sessions left, %d proposals", left, len(x.proposals()))
 		}
@@ -339,8 +339,8 @@ func (x *keeperTest) marks() []*task.MarkSilent {
 // since returns the time since which the state marks a session as silent, or 0.
 func (x *keeperTest) since(id uint64) (at task.Time) {
 	synctest.Wait()
-	x.readState(func(m task.View) {
-		s, _ := m.Session(id)
+	x.readState(func(state task.View) {
+		s, _ := state.Session(id)
 		at = s.SilentSince
 	})
 	return at

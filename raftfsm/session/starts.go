@@ -19,12 +19,12 @@ func (s *Keeper) SaveStarts(ctx context.Context, id uint64) error {
 	}
 	var leases []task.LeaseRef
 	var saved []uint64
-	s.member.Read(func(m task.View) {
+	s.member.Read(func(state task.View) {
 		if x.local {
-			leases = m.SessionLeases(id)
-			saved = m.RecordedStarts(id)
+			leases = state.SessionLeases(id)
+			saved = state.RecordedStarts(id)
 		} else {
-			leases = m.UnrecordedLeases(id)
+			leases = state.UnrecordedLeases(id)
 		}
 	})
 	s.mu.Lock()

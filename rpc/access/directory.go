@@ -174,7 +174,7 @@ const maxRecords = 1 << 20
 // current returns the directory, and rebuilds it if the token records have changed.
 func (g *Guard) current() *directory {
 	revision := uint64(0)
-	g.cfg.Node.Inspect(func(m task.View) { revision = m.DocumentsRevision(task.SpaceToken) })
+	g.cfg.Node.Inspect(func(state task.View) { revision = state.DocumentsRevision(task.SpaceToken) })
 	if known := g.cached.Load(); known != nil && known.revision == revision {
 		return known
 	}
@@ -189,9 +189,9 @@ func (g *Guard) rebuild() *directory {
 	known := g.cached.Load()
 	next := newDirectory()
 	var documents []task.Document
-	g.cfg.Node.Inspect(func(m task.View) {
-		next.revision = m.DocumentsRevision(task.SpaceToken)
-		documents = m.Documents(task.SpaceToken, "", maxRecords)
+	g.cfg.Node.Inspect(func(state task.View) {
+		next.revision = state.DocumentsRevision(task.SpaceToken)
+		documents = state.Documents(task.SpaceToken, "", maxRecords)
 	})
 	if known != nil && known.revision == next.revision {
 		return known // another request rebuilt it while this one waited for the lock

@@ -75,7 +75,7 @@ func (r *Recorder) checkQueue(name string) error {
 		return err
 	}
 	var exists bool
-	r.config.Member.Inspect(func(m task.View) { _, exists = m.Queue(name) })
+	r.config.Member.Inspect(func(state task.View) { _, exists = state.Queue(name) })
 	if !exists {
 		return fault.NotFound("no queue %q", name)
 	}

@@ -14,7 +14,7 @@ func (k *Keeper) oldestAge(q *task.QueueMeter, limit float64, now time.Time) tim
 	oldest := cmp.Or(q.OldestAt, now.UnixMicro())
 	var u task.UnreachedTasks
 	if q.HasUnreached {
-		k.node.Inspect(func(m task.View) { u = m.UnreachedTasks(q.Name, now.UnixMicro()) })
+		k.node.Inspect(func(state task.View) { u = state.UnreachedTasks(q.Name, now.UnixMicro()) })
 	}
 	if u.ID != 0 && now.UnixMicro()-u.Since >= min(task.UnreachedGrace, task.Duration(limit*1e6)) {
 		oldest = min(oldest, u.OldestAt)

@@ -113,8 +113,8 @@ func (k *Keeper) Look(ctx context.Context) {
 	// that were read earlier could lack the cause of a newer incident.
 	open := k.takeOpen()
 	var documents []task.Document
-	k.node.Inspect(func(m task.View) {
-		documents = m.Documents(task.SpaceAlert, "" /* after */, MaxAlerts)
+	k.node.Inspect(func(state task.View) {
+		documents = state.Documents(task.SpaceAlert, "" /* after */, MaxAlerts)
 	})
 	if len(documents)+len(open) == 0 {
 		k.samples = nil
@@ -158,7 +158,7 @@ func (k *Keeper) meterQueues() (queues []task.QueueMeter) {
 	const step = 500
 	var from uint32
 	for {
-		k.node.Inspect(func(m task.View) { queues, from = m.MeterQueues(queues, from, step) })
+		k.node.Inspect(func(state task.View) { queues, from = state.MeterQueues(queues, from, step) })
 		if from == 0 {
 			return queues
 		}
@@ -463,8 +463,8 @@ func (k *Keeper) Test(ctx context.Context, record *Record) error {
 // Undelivered counts the alerts whose last notification failed, or whose record cannot be read.
 func Undelivered(member node.Inspector) (count int) {
 	var documents []task.Document
-	member.Inspect(func(m task.View) {
-		documents = m.Documents(task.SpaceAlert, "" /* after */, MaxAlerts)
+	member.Inspect(func(state task.View) {
+		documents = state.Documents(task.SpaceAlert, "" /* after */, MaxAlerts)
 	})
 	for i := range documents {
 		if record, err := Parse(&documents[i]); err != nil || record.Problem != "" {

@@ -83,7 +83,7 @@ func (k *Keeper) lookAtSchedules(ctx context.Context, documents []task.Document)
 		return err == nil && len(r.Schedules) > 0
 	})
 	var checked task.Time
-	k.node.Inspect(func(m task.View) { checked = m.Now() })
+	k.node.Inspect(func(state task.View) { checked = state.Now() })
 	if !wanted || k.schedules == nil {
 		k.scheduleProblems = nil
 		k.acknowledged = nil

@@ -64,7 +64,7 @@ func (s samples) failureRate(q *task.QueueMeter, breakerTasks uint64) (float64, 
 // breakerTasks counts the tasks of a queue that wait for an open circuit breaker.
 func (k *Keeper) breakerTasks(q *task.QueueMeter) (tasks uint64) {
 	if q.OpenBreakers > 0 {
-		k.node.Inspect(func(m task.View) { tasks = m.BreakerBacklog(q.Name).Tasks })
+		k.node.Inspect(func(state task.View) { tasks = state.BreakerBacklog(q.Name).Tasks })
 	}
 	return tasks
 }

@@ -216,9 +216,9 @@ func (d *dispatcher) drop(requester *leaseRequester) {
 // recorded for the original.
 func (d *dispatcher) leaseOnce(requester *leaseRequester) {
 	var asks []leaseProposal
-	d.inspect(func(m task.View) {
+	d.inspect(func(state task.View) {
 		mayBeRecorded := requester.requestID != "" || requester.replaying
-		pending := requester.look(m, mayBeRecorded)
+		pending := requester.look(state, mayBeRecorded)
 		asks = requester.ask(asks, pending, nil /* source */)
 	})
 	d.propose(asks)

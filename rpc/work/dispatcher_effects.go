@@ -119,9 +119,9 @@ func (d *dispatcher) syncCounts() {
 	d.mu.Unlock()
 
 	held := d.counts[:0] // parallel to requesters
-	d.node.Inspect(func(m task.View) {
+	d.node.Inspect(func(state task.View) {
 		for _, requester := range requesters {
-			n, _, _ := m.SessionHeld(requester.session)
+			n, _, _ := state.SessionHeld(requester.session)
 			held = append(held, n)
 		}
 	})
@@ -185,7 +185,7 @@ func (d *dispatcher) drain(session uint64) {
 // drainIfMarked drains a new stream if its session was marked as draining before the stream opened.
 func (d *dispatcher) drainIfMarked(session uint64) {
 	marked := false
-	d.node.Inspect(func(m task.View) { marked = m.SessionDrains(session) })
+	d.node.Inspect(func(state task.View) { marked = state.SessionDrains(session) })
 	if marked {
 		d.mu.Lock()
 		defer d.mu.Unlock()

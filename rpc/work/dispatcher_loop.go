@@ -18,11 +18,11 @@ type leaseProposal struct {
 
 // inspect calls fn with the state machine, while holding mu. Nothing reads the state machine while
 // it holds mu already.
-func (d *dispatcher) inspect(fn func(m task.View)) {
-	d.node.Inspect(func(m task.View) {
+func (d *dispatcher) inspect(fn func(state task.View)) {
+	d.node.Inspect(func(state task.View) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		fn(m)
+		fn(state)
 	})
 }
 
@@ -30,7 +30,7 @@ func (d *dispatcher) inspect(fn func(m task.View)) {
 func (d *dispatcher) serve() {
 	for d.hasDirty() {
 		var asks []leaseProposal
-		d.inspect(func(m task.View) { asks = d.plan(m) })
+		d.inspect(func(state task.View) { asks = d.plan(state) })
 		d.propose(asks)
 	}
 }
@@ -45,25 +45,25 @@ func (d *dispatcher) hasDirty() bool {
 
 // plan returns the Lease commands for some dirty requesters, and then for some dirty wait lists.
 // The caller must hold mu.
-func (d *dispatcher) plan(m task.View) (asks []leaseProposal) {
-	d.loads.recount(m)
+func (d *dispatcher) plan(state task.View) (asks []leaseProposal) {
+	d.loads.recount(state)
 	for examined := 0; len(d.dirty) > 0 && examined < maxCandidates; examined++ {
 		t := d.dirty[0]
 		d.dirty = d.dirty[1:]
 		t.queued = false
 		if t.available() > 0 {
-			asks = t.ask(asks, t.look(m, t.replaying), nil)
+			asks = t.ask(asks, t.look(state, t.replaying), nil)
 		}
 	}
 	for examined := 0; len(d.dirtyLists) > 0 && examined < maxCandidates; examined++ {
 		l := d.dirtyLists[0]
 		d.dirtyLists = d.dirtyLists[1:]
 		l.queued = false
-		if !m.PendingIn(l.name) { // the tasks have been leased, or the queue has reached a limit
+		if !state.PendingIn(l.name) { // the tasks have been leased, or the queue has reached a limit
 			continue
 		}
 		var n int
-		asks, n = l.share(asks, m)
+		asks, n = l.share(asks, state)
 		examined += n
 		if n == maxCandidates {
 			d.pushList(l)
@@ -121,9 +121,9 @@ const sweptRequesters = 32
 // of the starved requesters. One that is starved despite pending tasks in two consecutive sweeps has
 // missed a wake-up. One sweep is not evidence, because an entry's effects may still be in progress.
 func (d *dispatcher) sweep() {
-	d.inspect(func(m task.View) {
-		d.losses.prune(m, d.requesters)
-		d.loads.sweep(m)
+	d.inspect(func(state task.View) {
+		d.losses.prune(state, d.requesters)
+		d.loads.sweep(state)
 		for _, l := range d.waitLists {
 			d.pushList(l)
 		}
@@ -136,7 +136,7 @@ func (d *dispatcher) sweep() {
 				continue
 			}
 
-			pending := m.PendingFor(t.session) > 0
+			pending := state.PendingFor(t.session) > 0
 			if !before {
 				sampled++
 				t.missed = pending

@@ -156,8 +156,8 @@ func (t *leaseRequester) ask(asks []leaseProposal, n int, source *waitList) []le
 
 // look returns the number of pending tasks that t could lease, and notes whether it is starved. If
 // a result may already be recorded for its request, that is at least its capacity.
-func (t *leaseRequester) look(m task.View, mayBeRecorded bool) int {
-	pending := int(min(m.PendingFor(t.session), math.MaxInt32))
+func (t *leaseRequester) look(state task.View, mayBeRecorded bool) int {
+	pending := int(min(state.PendingFor(t.session), math.MaxInt32))
 	if mayBeRecorded {
 		pending = max(pending, t.capacity)
 	}

@@ -68,7 +68,7 @@ func (l *lossLedger) lose(leases []task.LeaseRef) (counted, excused []task.Lease
 
 // prune forgets the tasks that have no excused lease, and that none of the requesters could lease
 // with an excuse.
-func (l *lossLedger) prune(m task.View, requesters map[*leaseRequester]struct{}) {
+func (l *lossLedger) prune(state task.View, requesters map[*leaseRequester]struct{}) {
 	if len(l.tasks) == 0 {
 		l.tasks = nil // a map never shrinks
 		return
@@ -81,7 +81,7 @@ func (l *lossLedger) prune(m task.View, requesters map[*leaseRequester]struct{})
 		if last.counted > oldest {
 			continue
 		}
-		if _, token, running := m.LeaseOf(id); !running || token != last.excused {
+		if _, token, running := state.LeaseOf(id); !running || token != last.excused {
 			delete(l.tasks, id)
 		}
 	}

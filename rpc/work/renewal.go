@@ -31,8 +31,8 @@ func (s *Service) renew(id uint64) error {
 // HolderOf returns the session that holds a lease, or 0. Pass it to RenewAs once the request that
 // names the lease has been authorized.
 func (s *Service) HolderOf(l task.LeaseRef) (id uint64) {
-	s.node.Inspect(func(m task.View) {
-		if holder, token, ok := m.LeaseOf(l.ID); ok && token == l.Token {
+	s.node.Inspect(func(state task.View) {
+		if holder, token, ok := state.LeaseOf(l.ID); ok && token == l.Token {
 			id = holder
 		}
 	})
@@ -68,7 +68,7 @@ func (s *Service) renewPollingSession(ctx context.Context, id uint64) (task.Sess
 	u := s.unlistedOf(id)
 	if u.withoutList(now, ttl) {
 		var ours []task.LeaseRef
-		s.node.Inspect(func(m task.View) { ours = m.SessionLeases(id) })
+		s.node.Inspect(func(state task.View) { ours = state.SessionLeases(id) })
 		s.endUnlistedLeases(id, u.expireAfter(ours, now, unconfirmedTTLs*ttl))
 	}
 	return found, nil

@@ -60,8 +60,8 @@ func (s *Service) replayable(ctx context.Context, session uint64, previous []tas
 	if err := s.node.Read(ctx, false, func(*raftfsm.View) error { return nil }); err != nil {
 		return nil, err
 	}
-	s.node.Inspect(func(m task.View) {
-		tasks = slices.DeleteFunc(tasks, func(t task.Leased) bool { return !stillLeased(m, &t) })
+	s.node.Inspect(func(state task.View) {
+		tasks = slices.DeleteFunc(tasks, func(t task.Leased) bool { return !stillLeased(state, &t) })
 	})
 	for i := range tasks {
 		tasks[i].Redelivered = true
@@ -71,15 +71,15 @@ func (s *Service) replayable(ctx context.Context, session uint64, previous []tas
 
 // endedResponses filters a list in place, and returns the responses whose leases have all ended.
 func (s *Service) endedResponses(list []*response) []*response {
-	s.node.Inspect(func(m task.View) {
+	s.node.Inspect(func(state task.View) {
 		list = slices.DeleteFunc(list, func(r *response) bool {
-			return slices.ContainsFunc(r.tasks, func(t task.Leased) bool { return stillLeased(m, &t) })
+			return slices.ContainsFunc(r.tasks, func(t task.Leased) bool { return stillLeased(state, &t) })
 		})
 	})
 	return list
 }
 
-func stillLeased(m task.View, t *task.Leased) bool {
-	_, token, ok := m.LeaseOf(t.ID)
+func stillLeased(state task.View, t *task.Leased) bool {
+	_, token, ok := state.LeaseOf(t.ID)
 	return ok && token == t.Token
 }

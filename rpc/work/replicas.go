@@ -42,14 +42,14 @@ func (r *idleReplicas) add(t *leaseRequester) {
 }
 
 // includes reports whether t is certain to find no task.
-func (r idleReplicas) includes(t *leaseRequester, m task.View) bool {
+func (r idleReplicas) includes(t *leaseRequester, state task.View) bool {
 	known := r.find(t)
 	if known == nil {
 		return false
 	}
 	if !known.checked {
 		known.checked = true
-		known.unsuited = !m.Suits(t.session)
+		known.unsuited = !state.Suits(t.session)
 	}
 	return known.unsuited
 }

@@ -77,10 +77,10 @@ func (s *Service) recordSteps(session uint64, steps []runningStep) {
 	}
 
 	// The session cannot end under the machine's lock, so its report is not stored after forget.
-	s.node.Inspect(func(m task.View) {
+	s.node.Inspect(func(state task.View) {
 		held := map[task.ID]runningStep{}
 		for _, step := range steps {
-			holder, token, ok := m.LeaseOf(step.id)
+			holder, token, ok := state.LeaseOf(step.id)
 			if ok && holder == session && token == step.token {
 				step.name = strings.Clone(step.name) // a truncated name would retain the rest
 				held[step.id] = step
@@ -93,7 +93,7 @@ func (s *Service) recordSteps(session uint64, steps []runningStep) {
 // RunningStep returns the oldest running step of a lease, or nil if none was reported to this member.
 func (s *Service) RunningStep(id task.ID, token uint64) *pb.RunningStep {
 	var session uint64
-	s.node.Inspect(func(m task.View) { session, _, _ = m.LeaseOf(id) })
+	s.node.Inspect(func(state task.View) { session, _, _ = state.LeaseOf(id) })
 
 	step, ok := s.steps.get(session, id)
 	if !ok || step.token != token { // the session may have leased the task again since its report

@@ -30,12 +30,12 @@ func (l *sessionLoad) suspect() bool {
 }
 
 // refresh updates the load from the state machine, and reports whether the session is open.
-func (l *sessionLoad) refresh(m task.View) (open bool) {
-	l.held, _, open = m.SessionHeld(l.session)
+func (l *sessionLoad) refresh(state task.View) (open bool) {
+	l.held, _, open = state.SessionHeld(l.session)
 
 	// Convert to the local clock, because the state time stands still in an idle cluster.
-	if at := m.SessionFailedAt(l.session); at != l.failedAt {
-		age := time.Duration(max(m.Now()-at, 0)) * time.Microsecond
+	if at := state.SessionFailedAt(l.session); at != l.failedAt {
+		age := time.Duration(max(state.Now()-at, 0)) * time.Microsecond
 		l.failedAt = at
 		l.suspectUntil = time.Now().Add(failureMemory - age)
 	}
@@ -72,9 +72,9 @@ func (t *loadTable) touch(session uint64) *sessionLoad {
 }
 
 // recount refreshes the loads of the touched sessions.
-func (t *loadTable) recount(m task.View) {
+func (t *loadTable) recount(state task.View) {
 	for _, load := range t.stale {
-		load.refresh(m)
+		load.refresh(state)
 		load.stale = false
 	}
 	t.stale = t.stale[:0]
@@ -82,9 +82,9 @@ func (t *loadTable) recount(m task.View) {
 
 // sweep forgets the sessions that have ended. It refreshes the others, because leases can end and
 // steps can fail without the dispatcher.
-func (t *loadTable) sweep(m task.View) {
+func (t *loadTable) sweep(state task.View) {
 	for session, load := range t.sessions {
-		open := load.refresh(m)
+		open := load.refresh(state)
 		if !open {
 			delete(t.sessions, session)
 		}
@@ -115,8 +115,8 @@ func (d *dispatcher) reported(outcomes []task.Outcome) {
 
 // reportedEarlier records an outcome whose entry has already been applied.
 func (d *dispatcher) reportedEarlier(session uint64, kind task.OutcomeKind) {
-	d.inspect(func(m task.View) {
+	d.inspect(func(state task.View) {
 		d.loads.report(session, kind)
-		d.loads.recount(m)
+		d.loads.recount(state)
 	})
 }

@@ -26,10 +26,10 @@ func (s *Service) saveStarts(
 
 	var unrecorded []task.LeaseRef
 	open := false
-	s.node.Inspect(func(m task.View) {
-		_, _, open = m.SessionHeld(session)
-		held = m.SessionLeases(session)
-		unrecorded = m.UnrecordedLeases(session)
+	s.node.Inspect(func(state task.View) {
+		_, _, open = state.SessionHeld(session)
+		held = state.SessionLeases(session)
+		unrecorded = state.UnrecordedLeases(session)
 	})
 
 	reported := func(lease task.LeaseRef) bool { return slices.Contains(tokens, lease.Token) }

@@ -46,7 +46,7 @@ type waitList struct {
 // The search stops at the first worker whose pending tasks have all been requested by other
 // commands, so one task costs one command however many workers wait. Those commands may lease other
 // tasks instead, so their results mark the list as dirty again, and that worker has the next turn.
-func (l *waitList) share(asks []leaseProposal, m task.View) (_ []leaseProposal, examined int) {
+func (l *waitList) share(asks []leaseProposal, state task.View) (_ []leaseProposal, examined int) {
 	candidates := make([]candidate, 0, usualCandidates)
 	turns := 1 // how many candidates use up their turn; see advancePast
 	var idle idleReplicas
@@ -55,12 +55,12 @@ func (l *waitList) share(asks []leaseProposal, m task.View) (_ []leaseProposal, 
 		if room <= 0 || requester.starved() || isSurplus(requester, candidates) {
 			continue
 		}
-		if idle.includes(requester, m) {
+		if idle.includes(requester, state) {
 			requester.starve()
 			continue
 		}
 
-		pending := requester.look(m, false /* mayBeRecorded */)
+		pending := requester.look(state, false /* mayBeRecorded */)
 		if pending > 0 {
 			unrequested := pending - l.requested
 			candidates = append(candidates, candidate{

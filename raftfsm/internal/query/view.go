@@ -37,8 +37,8 @@ type Memory = task.View
 
 // WithView calls fn with a view of a machine, which has applied the log up to index, and of its
 // state file. The caller must hold the machine's read lock.
-func WithView(m task.View, stateFile *store.Store, index uint64, fn func(*View) error) error {
-	view := &View{Memory: m, store: stateFile, index: index}
+func WithView(state task.View, stateFile *store.Store, index uint64, fn func(*View) error) error {
+	view := &View{Memory: state, store: stateFile, index: index}
 	defer view.close()
 	return fn(view)
 }

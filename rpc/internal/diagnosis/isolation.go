@@ -61,12 +61,12 @@ func (f *isolationFit) add(other isolationFit) {
 }
 
 // isolationFit examines the workers of a pending task's queue.
-func (w *Workers) isolationFit(m task.View, t *task.Task) (total isolationFit) {
+func (w *Workers) isolationFit(state task.View, t *task.Task) (total isolationFit) {
 	key := isolationKey{keyOf(t.Work()), t.WorkerDeaths, t.MaxWorkerDeaths, t.LostLeases}
-	for _, crew := range w.crewsOf(m, t.Queue) {
+	for _, crew := range w.crewsOf(state, t.Queue) {
 		part, known := crew.isolations[key]
 		if !known {
-			part = isolationFitOf(m, crew.members, t)
+			part = isolationFitOf(state, crew.members, t)
 			if crew.isolations == nil {
 				crew.isolations = map[isolationKey]isolationFit{}
 			}
@@ -77,12 +77,12 @@ func (w *Workers) isolationFit(m task.View, t *task.Task) (total isolationFit) {
 	return total
 }
 
-func isolationFitOf(m task.View, members []*worker, t *task.Task) (f isolationFit) {
+func isolationFitOf(state task.View, members []*worker, t *task.Task) (f isolationFit) {
 	needs := t.Work()
 	for _, member := range members {
 		switch {
 		case !member.canLease(needs):
-		case m.KeptApart(t.ID, member.ID):
+		case state.KeptApart(t.ID, member.ID):
 			f.add(isolationFit{closed: 1, example: member})
 		default:
 			f.others++

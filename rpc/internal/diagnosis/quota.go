@@ -18,7 +18,7 @@ func Quota(ctx context.Context, n node.State, t *task.Task) []*pb.Reason {
 	}
 	var full task.QuotaError
 	var limited bool
-	n.Inspect(func(m task.View) { full, limited = m.FullestQuota(t.Queue) })
+	n.Inspect(func(state task.View) { full, limited = state.FullestQuota(t.Queue) })
 	if !limited || !raftfsm.StepsTakeTurnsIn(&full) {
 		return nil
 	}
@@ -33,9 +33,9 @@ func Quota(ctx context.Context, n node.State, t *task.Task) []*pb.Reason {
 // that the caller may see.
 func largestTurnHolder(ctx context.Context, n node.State, full *task.QuotaError, except task.ID) (largest task.ID, bytes int) {
 	holders := node.StepTurnHolders(n, full)
-	n.Inspect(func(m task.View) {
+	n.Inspect(func(state task.View) {
 		for _, id := range holders {
-			if size := m.JournalFootprint(id); id != except && size > bytes && permit.From(ctx).Views(m.LiveQueue(id)) {
+			if size := state.JournalFootprint(id); id != except && size > bytes && permit.From(ctx).Views(state.LiveQueue(id)) {
 				largest = id
 				bytes = size
 			}

@@ -129,9 +129,9 @@ func (w *Workers) addByName(queue string, member *worker) {
 }
 
 // crewsOf returns the two crews that serve a queue.
-func (w *Workers) crewsOf(m task.View, queue string) [2]*crew {
+func (w *Workers) crewsOf(state task.View, queue string) [2]*crew {
 	if w.named == nil {
-		w.read(m.EachSession())
+		w.read(state.EachSession())
 	}
 
 	crews, known := w.crews[queue]
@@ -174,8 +174,8 @@ func (w *Workers) patternCrew(queue string) *crew {
 }
 
 // Serving returns the number of workers that serve a queue, by its name or by a pattern.
-func (w *Workers) Serving(m task.View, queue string) uint32 {
-	crews := w.crewsOf(m, queue)
+func (w *Workers) Serving(state task.View, queue string) uint32 {
+	crews := w.crewsOf(state, queue)
 	return uint32(len(crews[0].members) + len(crews[1].members))
 }
 
@@ -193,9 +193,9 @@ type fit struct {
 }
 
 // fit examines the workers of a task's queue.
-func (w *Workers) fit(m task.View, needs task.Work) (total fit) {
+func (w *Workers) fit(state task.View, needs task.Work) (total fit) {
 	key := keyOf(needs)
-	for _, crew := range w.crewsOf(m, needs.Queue) {
+	for _, crew := range w.crewsOf(state, needs.Queue) {
 		if len(crew.members) == 0 {
 			continue
 		}

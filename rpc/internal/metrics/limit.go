@@ -40,7 +40,7 @@ func (c *limitCollector) Collect(ch chan<- prometheus.Metric) {
 		return
 	}
 	var usage []task.Usage
-	c.node.Inspect(func(m task.View) { usage = m.Usage() })
+	c.node.Inspect(func(state task.View) { usage = state.Usage() })
 	for _, u := range usage {
 		ch <- prometheus.MustNewConstMetric(c.used, prometheus.GaugeValue, float64(u.Used), u.Name)
 		ch <- prometheus.MustNewConstMetric(c.max, prometheus.GaugeValue, float64(u.Max), u.Name)

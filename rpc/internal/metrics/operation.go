@@ -26,7 +26,7 @@ func (c *operationCollector) Collect(ch chan<- prometheus.Metric) {
 		return
 	}
 	var unfinished []task.Operation
-	c.node.Inspect(func(m task.View) { unfinished = m.UnfinishedOperations() })
+	c.node.Inspect(func(state task.View) { unfinished = state.UnfinishedOperations() })
 	for _, st := range []task.OperationState{task.OperationRunning, task.OperationWaiting} {
 		n := 0
 		for i := range unfinished {

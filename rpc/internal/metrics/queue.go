@@ -68,8 +68,8 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	const queuesPerRead = 500
 	var meters []task.QueueMeter
 	sessions := 0
-	c.node.Inspect(func(m task.View) {
-		for range m.EachSession() {
+	c.node.Inspect(func(state task.View) {
+		for range state.EachSession() {
 			sessions++
 		}
 	})
@@ -77,8 +77,8 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	// MeterQueues returns the queue number from which to continue, or 0 after the last queue.
 	var from uint32
 	for {
-		c.node.Inspect(func(m task.View) {
-			meters, from = m.MeterQueues(meters, from, queuesPerRead)
+		c.node.Inspect(func(state task.View) {
+			meters, from = state.MeterQueues(meters, from, queuesPerRead)
 		})
 		if from == 0 {
 			break
@@ -112,9 +112,9 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 
 // addWorkers adds to each sample the number of the queue's workers.
 func (c *queueCollector) addWorkers(samples []queueSample, workers *diagnosis.Workers) {
-	c.node.Inspect(func(m task.View) {
+	c.node.Inspect(func(state task.View) {
 		for i := range samples {
-			samples[i].workers = workers.Serving(m, samples[i].Name)
+			samples[i].workers = workers.Serving(state, samples[i].Name)
 			samples[i].hasWorkers = true
 		}
 	})

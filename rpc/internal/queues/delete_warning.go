@@ -35,7 +35,7 @@ func (s *Service) schedulesOf(ctx context.Context, queue string) (names []string
 	after := ""
 	for ctx.Err() == nil {
 		var page []task.Schedule
-		s.node.Inspect(func(m task.View) { page = m.Schedules("", after, diagnosis.ExaminedAtOnce) })
+		s.node.Inspect(func(state task.View) { page = state.Schedules("", after, diagnosis.ExaminedAtOnce) })
 		if len(page) == 0 {
 			break
 		}

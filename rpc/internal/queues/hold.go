@@ -41,8 +41,8 @@ func (s *Service) HoldTasks(
 	// Read the hold from the state, because it may not be the requested one. If it has already
 	// expired or been lifted, the response has none.
 	resp := &pb.HoldTasksResponse{}
-	s.node.Inspect(func(m task.View) {
-		if hold, ok := m.HoldOf(command.Queue, command.Target); ok {
+	s.node.Inspect(func(state task.View) {
+		if hold, ok := state.HoldOf(command.Queue, command.Target); ok {
 			resp.Hold = viewHold(&hold)
 		}
 	})

@@ -180,7 +180,7 @@ const maxPurgeWait, purgePoll = 5 * time.Second, 10 * time.Millisecond
 func (s *Service) awaitPurge(ctx context.Context, queue string) {
 	for start := time.Now(); ctx.Err() == nil && time.Since(start) < maxPurgeWait; time.Sleep(purgePoll) {
 		var purging bool
-		s.node.Inspect(func(m task.View) { purging = m.IsPurging(queue) })
+		s.node.Inspect(func(state task.View) { purging = state.IsPurging(queue) })
 		if !purging {
 			return
 		}

@@ -73,10 +73,10 @@ func (s *QuotaService) SetQuota(ctx context.Context, req *pb.SetQuotaRequest) (*
 }
 
 // quotaChange returns the command that applies a request to the current limits.
-func quotaChange(m task.View, req *pb.SetQuotaRequest) (*task.PutDocument, error) {
-	old, exists := m.Quota(req.GetPattern())
+func quotaChange(state task.View, req *pb.SetQuotaRequest) (*task.PutDocument, error) {
+	old, exists := state.Quota(req.GetPattern())
 	if !exists {
-		if len(m.Documents(task.SpaceQuota, "", task.MaxQuotas)) == task.MaxQuotas {
+		if len(state.Documents(task.SpaceQuota, "", task.MaxQuotas)) == task.MaxQuotas {
 			return nil, fault.New(codes.ResourceExhausted, "too_many_quotas",
 				"too many quotas (limit 1,000): delete unused ones, or let one quota cover more queues")
 		}

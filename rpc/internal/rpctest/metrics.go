@@ -61,6 +61,6 @@ func (m *Member) LateWakeups() float64 { return m.Metric("rowlock_dispatch_late_
 // StoredRequestIDs returns the number of request IDs in the state machine.
 func (m *Member) StoredRequestIDs() uint64 {
 	var all []task.Usage
-	m.Node.Inspect(func(machine task.View) { all = machine.Usage() })
+	m.Node.Inspect(func(state task.View) { all = state.Usage() })
 	return all[slices.IndexFunc(all, func(u task.Usage) bool { return u.Name == "request_ids" })].Used
 }

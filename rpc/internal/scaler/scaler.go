@@ -123,15 +123,15 @@ func (s *Service) demand(ctx context.Context, ref *externalscaler.ScaledObjectRe
 		return 0, fault.Unavailable("behind", "this member has had no contact with the leader for %s: use another member",
 			silence.Round(time.Second))
 	}
-	s.node.Inspect(func(m task.View) {
+	s.node.Inspect(func(state task.View) {
 		var running uint64
-		for _, q := range p.matching(m) {
-			d := m.Demand(q, p.labels, p.name)
+		for _, q := range p.matching(state) {
+			d := state.Demand(q, p.labels, p.name)
 			running += d.Running
 			n += d.Runnable
 		}
 		if p.name != "" || len(p.labels) > 0 { // other workers may serve the same queues
-			running = p.running(m.EachSession())
+			running = p.running(state.EachSession())
 		}
 		n += running
 	})
@@ -139,12 +139,12 @@ func (s *Service) demand(ctx context.Context, ref *externalscaler.ScaledObjectRe
 }
 
 // matching returns the names of the pool's queues, with patterns expanded.
-func (p *pool) matching(m task.View) []string {
+func (p *pool) matching(state task.View) []string {
 	if !slices.ContainsFunc(p.queues, task.IsPattern) {
 		return slices.Compact(slices.Sorted(slices.Values(p.queues)))
 	}
 	var names []string
-	for _, q := range m.QueueNames() {
+	for _, q := range state.QueueNames() {
 		if slices.ContainsFunc(p.queues, func(pattern string) bool { return task.MatchQueue(pattern, q) }) {
 			names = append(names, q)
 		}

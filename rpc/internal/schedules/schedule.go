@@ -90,7 +90,7 @@ func (s *Service) PutSchedule(
 			return nil, err
 		}
 		previewed := Preview(cmd)
-		s.node.Inspect(func(m task.View) { previewed.Runs, previewed.Ended = m.ProgressAfter(cmd) })
+		s.node.Inspect(func(state task.View) { previewed.Runs, previewed.Ended = state.ProgressAfter(cmd) })
 		if previewed.Ended != task.NotEnded {
 			previewed.Next = 0
 			previewed.Due = 0

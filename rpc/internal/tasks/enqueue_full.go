@@ -58,7 +58,7 @@ func (f *fullQueues) lookUp(name string) *fullQueue {
 
 	const remedy = "wait for tasks to finish, or raise the limit with 'rowlock queue set'"
 	full := &fullQueue{}
-	f.node.Inspect(func(m task.View) { full.Queue, _ = m.Queue(name) })
+	f.node.Inspect(func(state task.View) { full.Queue, _ = state.Queue(name) })
 	full.status = fault.Part(queueFull(&full.Queue, remedy))
 
 	if f.byName == nil {

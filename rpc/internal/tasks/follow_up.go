@@ -45,7 +45,7 @@ func (c *callerLeases) mayRun(id task.ID) bool {
 		return true
 	}
 	var queue string
-	c.node.Inspect(func(m task.View) { queue = m.LiveQueue(id) })
+	c.node.Inspect(func(state task.View) { queue = state.LiveQueue(id) })
 	return queue != "" && c.caller.On(access.Work, queue)
 }
 

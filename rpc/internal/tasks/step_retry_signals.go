@@ -30,7 +30,7 @@ func signalRule(in pb.RetryFromStepRequest_Signals) (task.SignalRule, error) {
 // explainSignalReceived returns the error for a command that Apply has refused for its signals.
 func (s *StepService) explainSignalReceived(c *task.Rewind, state task.State) error {
 	var later []task.JournalEntry
-	s.node.Inspect(func(m task.View) { later = m.LaterSignals(c.ID, c.Name) })
+	s.node.Inspect(func(view task.View) { later = view.LaterSignals(c.ID, c.Name) })
 	return errSignalReceived(c, state, later)
 }
 

@@ -70,9 +70,9 @@ func TestLargeValuesAreEvictedAndReloaded(t *testing.T) {
 		child := m.LeaseNext(session)
 		m.CompleteWith(child, large('r'))
 		m.Until("all values are evicted", func() (evicted bool) {
-			m.Node.Inspect(func(machine task.View) {
+			m.Node.Inspect(func(state task.View) {
 				parsed, _ := task.ParseID(id)
-				page, _ := machine.Journal(parsed, 0, 1<<30)
+				page, _ := state.Journal(parsed, 0, 1<<30)
 				evicted = page.Entries[0].OnDisk && page.Entries[1].OnDisk && page.Entries[2].OnDisk
 			})
 			return evicted

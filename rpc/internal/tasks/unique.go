@@ -18,8 +18,8 @@ import (
 // windowEnd returns the end of the window in which holder has a key, or 0. The result of a retried
 // request may name an earlier holder.
 func windowEnd(n node.Inspector, queue, key string, holder task.ID) (end task.Time) {
-	n.Inspect(func(m task.View) {
-		if current, until := m.KeyWindow(queue, key); current == holder {
+	n.Inspect(func(state task.View) {
+		if current, until := state.KeyWindow(queue, key); current == holder {
 			end = until
 		}
 	})
@@ -30,7 +30,7 @@ func windowEnd(n node.Inspector, queue, key string, holder task.ID) (end task.Ti
 func keyTaken(n node.Inspector, t *task.NewTask, holder task.ID) error {
 	refusal := &fault.Task{ID: holder, Code: task.UniqueTaken, Until: windowEnd(n, t.Queue, t.UniqueKey, holder)}
 	if t.UniqueMode != task.UniqueReject { // for which the kind makes no difference
-		n.Inspect(func(m task.View) { refusal.OtherKind = m.HeldByOtherKind(t, holder) })
+		n.Inspect(func(state task.View) { refusal.OtherKind = state.HeldByOtherKind(t, holder) })
 	}
 	return refusal
 }
@@ -53,10 +53,10 @@ func hideHolders(p *permit.Permit, tasks []*pb.NewTask, results []*pb.EnqueueRes
 // another task has its unique key there.
 func keyTakenIn(n node.Inspector, id task.ID, queue string) error {
 	var until task.Time
-	n.Inspect(func(m task.View) {
-		t, _ := m.Task(id)
+	n.Inspect(func(state task.View) {
+		t, _ := state.Task(id)
 		queue = cmp.Or(queue, t.OriginQueue, t.Queue)
-		_, until = m.KeyWindow(queue, t.UniqueKey)
+		_, until = state.KeyWindow(queue, t.UniqueKey)
 	})
 	return fault.New(codes.AlreadyExists, "unique_taken", "the unique key is taken by another task in queue %q%s", queue, fault.Window(until))
 }

@@ -60,7 +60,7 @@ func (d *dispatcher) subscribe(filter *task.EventFilter, wants func(*task.Event)
 	defer d.mu.Unlock()
 	if len(d.all) == 0 {
 		d.at = task.EndOf(d.node.Applied())
-		d.node.Inspect(func(m task.View) { d.since = m.EventsSince() })
+		d.node.Inspect(func(state task.View) { d.since = state.EventsSince() })
 		signal(d.start)
 	}
 	s := &subscription{filter: filter, wants: wants, woken: make(chan struct{}, 1), news: news{from: d.at}}
@@ -139,10 +139,10 @@ func (d *dispatcher) scan() (more bool) {
 		since uint64
 		err   error
 	)
-	d.node.Inspect(func(m task.View) {
-		since = m.EventsSince()
+	d.node.Inspect(func(state task.View) {
+		since = state.EventsSince()
 		scanned := 0
-		next, err = m.ScanEvents(d.at, func(e *task.Event) bool {
+		next, err = state.ScanEvents(d.at, func(e *task.Event) bool {
 			scanned++
 			if scanned > watchScan {
 				return false

@@ -217,7 +217,7 @@ func (w *watch) begin(ctx context.Context) error {
 	resumed := w.at
 	switch {
 	case w.oldest:
-		n.Inspect(func(m task.View) { w.at = m.OldestEvents() })
+		n.Inspect(func(state task.View) { w.at = state.OldestEvents() })
 	case w.at == task.Position{}:
 		w.at = task.EndOf(n.Applied())
 	}
@@ -227,9 +227,9 @@ func (w *watch) begin(ctx context.Context) error {
 		return fault.New(codes.OutOfRange, "position_lost", "after %s: this member has not reached that position: "+
 			"if it is from another cluster or predates a restore, list the tasks and watch from the position in the response", w.at)
 	}
-	n.Inspect(func(m task.View) {
-		w.since = m.EventsSince()
-		w.at = m.Marked(w.at)
+	n.Inspect(func(state task.View) {
+		w.since = state.EventsSince()
+		w.at = state.Marked(w.at)
 	})
 	if _, _, err := w.readEvents(); err != nil {
 		return err
@@ -273,15 +273,15 @@ func (w *watch) readEvents() (events []task.Event, next task.Position, err error
 	n := w.service.node
 	applied := task.EndOf(n.Applied()) // Raft's own entries have no events, but advance the position
 	since := w.since
-	n.Inspect(func(m task.View) {
-		since = m.EventsSince()
-		events, next, err = m.Events(&w.filter, w.at, watchBatch, watchScan)
+	n.Inspect(func(state task.View) {
+		since = state.EventsSince()
+		events, next, err = state.Events(&w.filter, w.at, watchBatch, watchScan)
 		if next.IsEnd() && next.Before(applied) {
 			next = applied
 		}
-		next = m.Marked(next)
+		next = state.Marked(next)
 		for i := range events {
-			events[i].Position = m.Marked(events[i].Position)
+			events[i].Position = state.Marked(events[i].Position)
 		}
 	})
 	switch {
