@@ -61,7 +61,8 @@ type Config struct {
 	// TransportCredentials configure TLS. If nil, connections are not encrypted.
 	TransportCredentials credentials.TransportCredentials
 
-	// CallCredentials, such as Token, are sent with every request. They are optional.
+	// CallCredentials, such as Token, are sent with every request. They are optional. Enqueues share
+	// requests, whose context has none of the callers' values.
 	CallCredentials credentials.PerRPCCredentials
 
 	// Dial opens the connections to the members, for example through a tunnel or a network in memory.

@@ -11,3 +11,6 @@ func Waiting(c *Client) int {
 	}
 	return n
 }
+
+// WaitsInProgress returns the number of a client's waits.
+func WaitsInProgress(c *Client) int64 { return c.waits.inProgress.Load() }

@@ -92,7 +92,7 @@ func newPool(config Config, firstLogger *slog.Logger) (*pool, error) {
 		grpc.WithDisableServiceConfig(),
 	}
 	if config.CallCredentials != nil {
-		p.options = append(p.options, grpc.WithPerRPCCredentials(config.CallCredentials))
+		p.options = append(p.options, grpc.WithPerRPCCredentials(callCredentials{config.CallCredentials}))
 	}
 	if config.Dial != nil {
 		p.options = append(p.options, grpc.WithContextDialer(config.Dial))

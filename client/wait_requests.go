@@ -3,10 +3,9 @@ package client
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
-
-	"google.golang.org/grpc/metadata"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -15,7 +14,7 @@ const (
 	// A wait that begins during maxLongPolls others shares requests. Shared waits count too. Otherwise,
 	// each long poll that ends would go to the next wait, and a stream of waits would not share.
 	maxLongPolls = 256
-	// maxShortCalls limits the other requests that single waits make.
+	// maxShortCalls limits all other requests of waits, including the shared ones.
 	maxShortCalls = 32
 	// waitCall is how long one WaitTask request blocks at the server before it is repeated.
 	waitCall = 30 * time.Second
@@ -27,56 +26,98 @@ const (
 
 // waits makes the requests of a client's waits, and bounds their number.
 type waits struct {
+	pool       *pool
 	tasks      rowlockv1.TaskServiceClient
 	watch      rowlockv1.WatchServiceClient
-	shared     *sharedWaits
 	inProgress atomic.Int64  // waits, whether or not they share
 	shortCalls chan struct{} // has a value for each short call in progress
 	// outage is the last error with which a short call found no available server.
 	outage atomic.Pointer[error]
+
+	mu     sync.Mutex // guards groups, and waitGroup.members
+	groups map[callerKey]*waitGroup
+}
+
+// waitGroup is the shared waits of one caller. It exists while it has members.
+type waitGroup struct {
+	shared  *sharedWaits
+	members int
 }
 
 func newWaits(p *pool, tasks rowlockv1.TaskServiceClient, watch rowlockv1.WatchServiceClient) *waits {
 	return &waits{
+		pool:       p,
 		tasks:      tasks,
 		watch:      watch,
-		shared:     &sharedWaits{pool: p, watch: watch, woken: make(chan struct{}, 1)},
 		shortCalls: make(chan struct{}, maxShortCalls),
+		groups:     map[callerKey]*waitGroup{},
 	}
 }
 
 // wait returns the response that ends a wait.
+//
+// Invariant: the response was read with the credentials of ctx. If the caller is not certain, a
+// shared request only says when to ask, and the wait begins and ends with a request of its own.
 func (w *waits) wait(ctx context.Context, wait *rowlockv1.TaskWait) (*rowlockv1.WaitTaskResponse, error) {
-	if _, ok := metadata.FromOutgoingContext(ctx); ok { // it may have credentials, which a shared request would lack
-		return w.waitAlone(ctx, wait)
-	}
-
 	began := time.Now()
 	count := w.inProgress.Add(1)
 	defer w.inProgress.Add(-1)
+	hasChecked := false
 	for delay := time.Duration(0); ; delay = min(time.Since(began)/2, maxCheckPause) {
 		if count <= maxLongPolls {
 			if resp, err := w.longPoll(ctx, waitRequest(wait)); !hasTooManyWaiters(err) {
 				return resp, err
 			}
 		}
-		if resp, err := w.shared.wait(ctx, wait, delay); resp != nil || err != nil {
-			return resp, err
+		if c := callerOf(ctx, &w.pool.config); c.certain || hasChecked {
+			resp, err := w.share(ctx, c, wait, delay)
+			if err != nil || (resp != nil && c.certain) {
+				return resp, err
+			}
 		}
 		if resp, err := w.check(ctx, wait); resp.GetDone() || err != nil {
 			return resp, err
 		}
+		hasChecked = true
 		count = w.inProgress.Load()
 	}
 }
 
-// waitAlone is like wait, but makes all requests with ctx.
-func (w *waits) waitAlone(ctx context.Context, wait *rowlockv1.TaskWait) (*rowlockv1.WaitTaskResponse, error) {
-	if resp, err := w.longPoll(ctx, waitRequest(wait)); !hasTooManyWaiters(err) {
-		return resp, err
+// share waits among the other waits of a caller, as sharedWaits.wait does.
+func (w *waits) share(ctx context.Context, c caller, wait *rowlockv1.TaskWait, delay time.Duration) (*rowlockv1.WaitTaskResponse, error) {
+	shared, leave := w.join(c)
+	defer leave()
+	return shared.wait(ctx, wait, delay)
+}
+
+// join adds a member to a caller's group, until leave is called.
+func (w *waits) join(c caller) (shared *sharedWaits, leave func()) {
+	key := c.key()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	group := w.groups[key]
+	if group == nil {
+		group = &waitGroup{shared: newSharedWaits(w.pool, w.pollAs(c))}
+		w.groups[key] = group
 	}
-	check := func() (*rowlockv1.WaitTaskResponse, error) { return w.check(ctx, wait) }
-	return poll(ctx, check, (*rowlockv1.WaitTaskResponse).GetDone)
+	group.members++
+
+	return group.shared, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		group.members--
+		if group.members == 0 {
+			delete(w.groups, key)
+		}
+	}
+}
+
+// pollAs returns the function that makes the shared requests of a caller, as short calls.
+func (w *waits) pollAs(c caller) pollFunc {
+	ctx := c.context(w.pool.ctx)
+	return func(req *rowlockv1.PollTasksRequest) (*rowlockv1.PollTasksResponse, error) {
+		return shortCall(ctx, w, func() (*rowlockv1.PollTasksResponse, error) { return w.watch.PollTasks(ctx, req) })
+	}
 }
 
 // longPoll repeats a request until it is done or fails.

@@ -22,17 +22,24 @@ const (
 	lastPollBeforeDeadline = 250 * time.Millisecond
 )
 
+// pollFunc makes a PollTasks request.
+type pollFunc func(*rowlockv1.PollTasksRequest) (*rowlockv1.PollTasksResponse, error)
+
 // sharedWaits polls for many waits, with one request at a time. It asks about all of them in
 // rounds, and about a single one when that begins and shortly before its deadline.
 type sharedWaits struct {
 	pool  *pool
-	watch rowlockv1.WatchServiceClient
+	poll  pollFunc
 	woken chan struct{} // has a value after a waiter has become urgent
 
 	mu       sync.Mutex // guards the fields below, and waiter.over
 	waiters  []*waiter  // in the order of their arrival; the poller runs unless it is empty
 	urgent   []*waiter  // to ask about before the next round
 	activeAt time.Time  // when a wait last began or ended
+}
+
+func newSharedWaits(p *pool, poll pollFunc) *sharedWaits {
+	return &sharedWaits{pool: p, poll: poll, woken: make(chan struct{}, 1)}
 }
 
 // waiter is a call that sharedWaits polls for.
@@ -169,7 +176,7 @@ func (s *sharedWaits) ask(waiters []*waiter) {
 		for i := range req.Waits {
 			req.Waits[i] = waiters[i].wait
 		}
-		resp, err := s.watch.PollTasks(s.pool.ctx, req)
+		resp, err := s.poll(req)
 		statuses := resp.GetStatuses()
 		if len(statuses) == 0 || len(statuses) > len(req.GetWaits()) {
 			s.fail(waiters, err)

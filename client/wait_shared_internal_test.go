@@ -35,7 +35,7 @@ func TestSharedWaitsBackOff(t *testing.T) {
 			service := &endingAt{end: time.Now().Add(end)}
 			p := &pool{ctx: t.Context()}
 			ctx, cancel := context.WithTimeout(t.Context(), end+300*time.Millisecond)
-			resp, err := newWaits(p, nil, service).shared.wait(ctx, &rowlockv1.TaskWait{}, 0)
+			resp, err := newWaits(p, nil, service).share(ctx, caller{}, &rowlockv1.TaskWait{}, 0)
 			cancel()
 			p.background.Wait()
 			if polls := service.polls.Load(); !resp.GetDone() || polls < 30 || polls > 50 {

@@ -31,6 +31,8 @@ export interface Call {
   /** It changes nothing, although its method is not GET. */
   reads?: boolean | undefined;
   signal?: AbortSignal | undefined;
+  /** Replaces the connection's token, for a call that is made on behalf of other callers. */
+  token?: string | undefined;
   /** How long the server may hold the request, in milliseconds. */
   wait?: number | undefined;
   /** Overrides the link's `retryFor`. */
@@ -106,7 +108,7 @@ export class Link implements Caller {
       let result: object | Failure;
       let token: string | undefined;
       try {
-        const given = this.#token();
+        const given = call.token ?? this.#token();
         token = given instanceof Promise ? await given : given;
         this.#checkOpen(signal);
         const left = retryFor > 0 ? start + Math.max(retryFor, SHORTEST_CALL) - sentAt : Number.POSITIVE_INFINITY;
@@ -132,7 +134,8 @@ export class Link implements Caller {
       if (this.#closed || signal?.aborted) continue; // #checkOpen throws
 
       const error = this.#judge(member, result);
-      if (error.reason === "unauthenticated" && (await this.#isReplaced(token, renewals))) {
+      const mayRenew = error.reason === "unauthenticated" && call.token === undefined;
+      if (mayRenew && (await this.#isReplaced(token, renewals))) {
         renewals++;
         start = performance.now();
         continue;
@@ -283,10 +286,17 @@ export class Link implements Caller {
     const { token, tokenFile } = this.connection;
     if (tokenFile) return checked(firstToken(tokenFile));
     if (typeof token !== "function") return checked(token);
-    return Promise.try(token).then(checked, (cause) => {
-      throw new RowlockError("denied", `the token function failed: ${messageOf(cause)}`, { cause });
-    });
+    return callersToken(this.connection);
   }
+}
+
+/** Returns the result of the token function, which may depend on the asynchronous context. Without one, all callers are alike. */
+export async function callersToken({ token, tokenFile }: Connection): Promise<string | undefined> {
+  if (tokenFile || typeof token !== "function") return undefined;
+  const given = await Promise.try(token).catch((cause) => {
+    throw new RowlockError("denied", `the token function failed: ${messageOf(cause)}`, { cause });
+  });
+  return checked(given ?? "");
 }
 
 function checked(token: string | undefined): string | undefined {

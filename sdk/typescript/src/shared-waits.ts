@@ -2,7 +2,8 @@ import { AsyncResource } from "node:async_hooks";
 import { clearTimeout, performance, setTimeout } from "./clock.js";
 import { RowlockError } from "./errors.js";
 import type { ApiTask } from "./info.js";
-import type { Caller } from "./link.js";
+import type { Call, Caller } from "./link.js";
+import { type ShortCalls, watchDeadline } from "./short-calls.js";
 import { onAbort } from "./signals.js";
 import type { Entry } from "./steps/store.js";
 
@@ -21,8 +22,14 @@ export interface WaitAnswer {
   checkpoint?: Entry;
 }
 
+/** What a poll says about one wait. */
+interface Status {
+  state: string;
+  response?: WaitAnswer;
+}
+
 /** How a shared wait ends. After `unanswered`, only a request of its own can tell what is wrong. */
-type Outcome = WaitAnswer | "timeout" | "unanswered";
+export type Outcome = WaitAnswer | "timeout" | "unanswered";
 
 interface Waiter {
   wait: TaskWait;
@@ -39,48 +46,13 @@ const MAX_WAITS = 1_000;
 const PAUSE_PER_WAIT = 0.1;
 const SHORTEST_PAUSE = 20;
 const LONGEST_PAUSE = 2_000;
-/** After its deadline, a wait gives up on its last poll once the servers have been silent for this long. */
-const SILENCE = 1_000;
-/** Longer timers would fire at once. */
-const LONGEST_TIMER = 2 ** 31 - 1;
 
-/** The context in which the SDK was loaded. A poll in a waiter's context would inherit its task, its trace and perhaps its token. */
+/** The context in which the SDK was loaded. A poll in a waiter's context would inherit its task and its trace. */
 const neutral = new AsyncResource("rowlock.waits");
 
 /**
- * Calls `expire` at a deadline, and `giveUp` once `responses` has then stopped growing. It returns a function that cancels both.
- */
-export function watchDeadline(
-  until: number,
-  responses: () => number,
-  giveUp: () => void,
-  expire?: () => void,
-): () => void {
-  if (until === Number.POSITIVE_INFINITY) return () => {};
-  let timer: NodeJS.Timeout;
-  const watchSilence = (): void => {
-    const seen = responses();
-    timer = setTimeout(() => (responses() === seen ? giveUp() : watchSilence()), SILENCE);
-  };
-  const watch = (): void => {
-    const left = Math.max(Math.ceil(until - performance.now()), 0);
-    timer = setTimeout(check, Math.min(left, LONGEST_TIMER));
-  };
-  const check = (): void => {
-    if (performance.now() < until) {
-      watch();
-      return;
-    }
-    watchSilence();
-    expire?.();
-  };
-  watch();
-  return () => clearTimeout(timer);
-}
-
-/**
- * Polls for many waits, with one request at a time. It asks about all of them in rounds, and about a single one when that begins and
- * at its deadline. The pause between rounds grows while no wait begins or ends.
+ * Polls for the waits of one token, with one request at a time. It asks about all of them in rounds, and about a single one when that
+ * begins and at its deadline. The pause between rounds grows while no wait begins or ends.
  */
 export class SharedWaits {
   readonly #waiters = new Set<Waiter>();
@@ -91,11 +63,22 @@ export class SharedWaits {
   /** When the last round ended. */
   #roundAt = 0;
   #responses = 0;
+  /** The poll in progress waits for its turn among the short calls. */
+  #isQueued = false;
   #timer: NodeJS.Timeout | undefined;
   /** Aborts the poll in progress, if there is one. */
   #polling: AbortController | undefined;
 
-  constructor(private readonly link: Caller) {}
+  constructor(
+    private readonly link: Caller,
+    private readonly shortCalls: ShortCalls,
+    /** The result of the token function. It is undefined if the client has none. */
+    private readonly token: string | undefined,
+  ) {}
+
+  get isIdle(): boolean {
+    return this.#waiters.size === 0;
+  }
 
   /** Waits until a deadline. The first poll is after `delay`. An aborted wait ends as `unanswered`. */
   wait(wait: TaskWait, delay: number, until: number, signal: AbortSignal | undefined): Promise<Outcome> {
@@ -121,7 +104,7 @@ export class SharedWaits {
       const forgetSignal = onAbort(signal, () => end("unanswered"));
       const forgetDeadline = watchDeadline(
         until,
-        () => this.#responses,
+        () => this.#responses + (this.#isQueued ? this.shortCalls.ended : 0),
         () => end("timeout"),
         expire,
       );
@@ -175,18 +158,11 @@ export class SharedWaits {
     const last = new Set(waiters.filter((w) => w.expired));
     try {
       while (waiters.length > 0) {
-        const body = { waits: waiters.slice(0, MAX_WAITS).map((w) => w.wait) };
-        const { statuses } = await this.link.call<{ statuses: { state: string; response?: WaitAnswer }[] }>({
-          method: "POST",
-          path: "/tasks:poll",
-          body,
-          signal,
-          reads: true,
-        });
+        const statuses = await this.#request(waiters.slice(0, MAX_WAITS), signal);
         if (!statuses.length) throw new RowlockError("internal", "the response has no status");
         this.#responses++;
         for (const [i, waiter] of waiters.splice(0, statuses.length).entries()) {
-          const { state, response } = statuses[i] as (typeof statuses)[number];
+          const { state, response } = statuses[i] as Status;
           if (response) waiter.end(response);
           else if (state === "unspecified") waiter.end("unanswered");
           else if (last.has(waiter)) waiter.end("timeout");
@@ -197,6 +173,19 @@ export class SharedWaits {
       if (isPassing(e)) return;
       for (const waiter of waiters) waiter.end("unanswered");
     }
+  }
+
+  /** Makes one request, when it is its turn. */
+  async #request(waiters: Waiter[], signal: AbortSignal): Promise<Status[]> {
+    const body = { waits: waiters.map((w) => w.wait) };
+    const call: Call = { method: "POST", path: "/tasks:poll", body, signal, reads: true, token: this.token };
+    const send = (): Promise<{ statuses: Status[] }> => {
+      this.#isQueued = false;
+      return this.link.call(call);
+    };
+    this.#isQueued = true;
+    const response = await this.shortCalls.run(send, Number.POSITIVE_INFINITY, signal);
+    return response?.statuses ?? [];
   }
 }
 

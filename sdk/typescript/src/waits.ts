@@ -3,9 +3,9 @@ import { performance } from "./clock.js";
 import { type Duration, milliseconds, sleep } from "./duration.js";
 import { RowlockError } from "./errors.js";
 import type { ApiTask, State } from "./info.js";
-import { type Caller, Link } from "./link.js";
-import { isPassing, SharedWaits, type TaskWait, type WaitAnswer, watchDeadline } from "./shared-waits.js";
-import { onAbort } from "./signals.js";
+import { type Caller, callersToken, Link } from "./link.js";
+import { isPassing, type Outcome, SharedWaits, type TaskWait, type WaitAnswer } from "./shared-waits.js";
+import { ShortCalls } from "./short-calls.js";
 
 /** What a wait is for, other than the end of its task. */
 export type Condition = Omit<TaskWait, "id"> & { leaves_state?: State };
@@ -15,8 +15,6 @@ export type Condition = Omit<TaskWait, "id"> & { leaves_state?: State };
  * the next wait, and a stream of waits would not share.
  */
 const MAX_LONG_POLLS = 256;
-/** The limit on the other requests that single waits make. */
-const MAX_SHORT_CALLS = 32;
 /** The duration of one long poll. */
 const LONG_POLL = 30_000;
 /** The longest pause of a wait that shared requests keep failing for. */
@@ -24,16 +22,12 @@ const LONGEST_CHECK_PAUSE = 8_000;
 
 /** Makes the requests of a client's waits, and bounds their number, because each needs a connection. */
 export class Waits {
-  readonly #shared: SharedWaits;
+  /** The shared waits by token. A group exists while it has waiters. */
+  readonly #groups = new Map<string | undefined, SharedWaits>();
+  readonly #shortCalls = new ShortCalls();
   #inProgress = 0;
-  #shortCalls = 0;
-  #shortCallsEnded = 0;
-  /** Each function passes the turn to a queued short call. */
-  readonly #queue = new Set<() => void>();
 
-  constructor(private readonly link: Caller) {
-    this.#shared = new SharedWaits(link);
-  }
+  constructor(private readonly link: Caller) {}
 
   /** Returns the response that ends a wait for a task, given by its ID or its unique key. */
   async wait(
@@ -55,10 +49,10 @@ export class Waits {
         if (hasLongPoll) {
           answer = await this.#ask(id, awaited, LONG_POLL, until, signal);
         } else {
-          const outcome = await this.#shared.wait({ id, ...awaited }, delay, until, signal);
+          const outcome = await this.#share({ id, ...awaited }, delay, until, signal);
           if (typeof outcome === "object") return outcome;
           if (outcome === "unanswered") {
-            answer = await this.#shortCall(() => this.#ask(id, awaited, 0, until, signal), until, signal);
+            answer = await this.#shortCalls.run(() => this.#ask(id, awaited, 0, until, signal), until, signal);
           }
         }
         if (answer) return answer;
@@ -74,7 +68,16 @@ export class Waits {
 
   /** Makes the waits that have no request in progress notice that the link is closed. */
   close(): void {
-    this.#shared.release();
+    for (const group of this.#groups.values()) group.release();
+  }
+
+  /** Waits among the other waits that have the caller's token, as `SharedWaits.wait` does. */
+  async #share(wait: TaskWait, delay: number, until: number, signal: AbortSignal | undefined): Promise<Outcome> {
+    const token = await callersToken(this.link.connection);
+    const group = this.#groups.getOrInsertComputed(token, () => new SharedWaits(this.link, this.#shortCalls, token));
+    const outcome = await group.wait(wait, delay, until, signal);
+    if (this.#groups.get(token)?.isIdle) this.#groups.delete(token);
+    return outcome;
   }
 
   /** Makes one request that the server holds for up to `longest`, and returns the response if the wait is over. */
@@ -109,42 +112,9 @@ export class Waits {
         signal,
         retryFor: Math.max(until - performance.now(), 0),
       });
-    const found = await this.#shortCall(read, until, signal);
+    const found = await this.#shortCalls.run(read, until, signal);
     if (found) return found.task.id;
     const message = `the task with the key ${JSON.stringify(key.unique_key)} is unknown at the timeout`;
     throw new RowlockError("unavailable", message);
-  }
-
-  /** Makes a call when it is its turn. It returns undefined if the queue has stalled after the deadline. */
-  async #shortCall<T>(call: () => Promise<T>, until: number, signal: AbortSignal | undefined): Promise<T | undefined> {
-    if (this.#shortCalls < MAX_SHORT_CALLS) this.#shortCalls++;
-    else if (signal?.aborted || !(await this.#turn(until, signal))) {
-      return signal?.aborted ? call() : undefined; // an aborted call throws without a request
-    }
-    try {
-      return await call();
-    } finally {
-      this.#shortCallsEnded++;
-      const [next] = this.#queue;
-      if (next) next();
-      else this.#shortCalls--;
-    }
-  }
-
-  /** Queues a short call, and reports whether it has got its turn. */
-  #turn(until: number, signal: AbortSignal | undefined): Promise<boolean> {
-    return new Promise((resolve) => {
-      const end = (hasTurn: boolean): void => {
-        this.#queue.delete(start);
-        forgetSignal();
-        forgetDeadline();
-        resolve(hasTurn);
-      };
-      const start = (): void => end(true);
-      const giveUp = (): void => end(false);
-      const forgetSignal = onAbort(signal, giveUp);
-      const forgetDeadline = watchDeadline(until, () => this.#shortCallsEnded, giveUp);
-      this.#queue.add(start);
-    });
   }
 }

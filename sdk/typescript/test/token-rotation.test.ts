@@ -1,7 +1,8 @@
-// A token that is replaced while a request is in flight.
+// Tokens that change: while a request is in flight, and from one caller to the next.
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, it } from "node:test";
@@ -57,4 +58,28 @@ it("a call tries one more token from a function", { timeout: 120_000 }, async (t
   const neverValid = server.client({ token: () => `invalid${calls++}` });
   t.after(() => neverValid.close());
   await assert.rejects(neverValid.call("GET", "/whoami"), isDenied);
+});
+
+async function createReader(queue: string): Promise<string> {
+  const grants = [{ role: "reader", queues: [queue] }];
+  const { secret } = await admin.call<{ secret: string }>("POST", "/tokens", { name: queue, grants });
+  return secret;
+}
+
+it("a shared wait has its caller's token", { timeout: 120_000 }, async (t) => {
+  const service = readFileSync(bootstrap, "utf8").trim();
+  const sales = await createReader("sales");
+  const payroll = await createReader("payroll");
+  const request = new AsyncLocalStorage<string>();
+  const client = server.client({ token: () => request.getStore() ?? service });
+  t.after(() => client.close());
+  const blocker = await admin.enqueue("never", undefined, { queue: "sales" });
+  for (let i = 0; i < 260; i++) request.run(sales, () => client.wait(blocker)).catch(() => {});
+  const { id } = await admin.enqueue("never", undefined, { queue: "payroll" });
+  await admin.cancel(id);
+
+  const own = request.run(payroll, () => client.wait(id));
+  const foreign = request.run(sales, () => client.wait(id));
+  await assert.rejects(foreign, (e) => isDenied(e) || RowlockError.is(e, "not_found"));
+  assert.equal((await own).state, "cancelled");
 });

@@ -1,6 +1,5 @@
 // Waits beyond the 256 that have a long poll each.
 import assert from "node:assert/strict";
-import { AsyncLocalStorage } from "node:async_hooks";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { Socket } from "node:net";
 import { describe, it, type TestContext } from "node:test";
@@ -38,6 +37,15 @@ async function proxied(t: TestContext, rule: Rule = () => undefined) {
   return { client: await crowd(t, client), seen, polled };
 }
 
+/** Returns the connections that are opened from now until the test ends. */
+function socketsOf(t: TestContext): Set<Socket> {
+  const sockets = new Set<Socket>();
+  const count = (message: unknown) => sockets.add((message as { socket: Socket }).socket);
+  subscribe("net.client.socket", count);
+  t.after(() => unsubscribe("net.client.socket", count));
+  return sockets;
+}
+
 const NO_ROUTE = { status: 404, body: { code: 5, status: "NOT_FOUND", message: "no such route" } };
 
 describe("many waits", { timeout: 120_000 }, () => {
@@ -45,10 +53,7 @@ describe("many waits", { timeout: 120_000 }, () => {
     const receipts = await add("many", 1200);
     await direct.enqueueMany(receipts.map((_, i) => task<number>("same").of(i, { unique: `k${i}`, uniqueFor: "1h" })));
     const same = task("same", (i: number) => i);
-    const sockets = new Set<Socket>();
-    const count = (message: unknown) => sockets.add((message as { socket: Socket }).socket);
-    subscribe("net.client.socket", count);
-    t.after(() => unsubscribe("net.client.socket", count));
+    const sockets = socketsOf(t);
     const client = server.client();
     t.after(() => client.close());
     const results = Promise.all([
@@ -110,18 +115,16 @@ describe("many waits", { timeout: 120_000 }, () => {
     }
   });
 
-  it("share no caller's context, which may select its token", async (t) => {
-    const tenant = new AsyncLocalStorage<string>();
-    const tenants = new Set<string | undefined>();
-    const token = (): string => {
-      tenants.add(tenant.getStore());
-      return "token";
-    };
-    const client = await crowd(t, server.client({ token }));
-    const { id } = await direct.enqueue("never", undefined, { queue: "context" });
+  it("need few connections, although each has a token of its own", async (t) => {
+    const { id } = await direct.enqueue("never", undefined, { queue: "tokens" });
+    const sockets = socketsOf(t);
+    let calls = 0;
+    const client = await crowd(t, server.client({ token: () => `token${calls++}` }));
+    const ended = Promise.all(Array.from({ length: 300 }, () => client.wait(id)));
+    await assert.rejects(client.wait(id, { timeout: 50 }), { code: "unavailable" });
     await direct.cancel(id);
-    await tenant.run("a", () => client.wait(id));
-    assert.deepEqual([...tenants], [undefined]);
+    await ended;
+    assert.ok(sockets.size <= 300, `${sockets.size} connections`);
   });
 
   it("poll less often while nothing ends", async (t) => {
