@@ -9,6 +9,10 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
+// unavailableResult stands for a result that was dropped or omitted. A missing field would be null
+// in jq, which sums and joins skip silently.
+const unavailableResult = `"[rowlock: this result is not available]"`
+
 // fileParent is an entry of ROWLOCK_PARENTS_FILE. A JSON result is embedded as a value, and other
 // text as a string.
 type fileParent struct {
@@ -58,7 +62,9 @@ func fileParentOf(p worker.Parent) fileParent {
 		f.State = "deleted"
 	}
 	switch {
-	case len(p.Result) == 0, f.ResultDropped:
+	case f.ResultDropped, f.ResultOmitted:
+		f.Result = json.RawMessage(unavailableResult)
+	case len(p.Result) == 0:
 	case json.Valid(p.Result):
 		f.Result = p.Result
 	case utf8.Valid(p.Result):

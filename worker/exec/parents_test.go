@@ -13,6 +13,8 @@ import (
 	"github.com/rowlock/rowlock/worker/workertest"
 )
 
+const marker = `"[rowlock: this result is not available]"`
+
 // TestParentsFile checks that a program can read its parents' results from a file, which is removed afterwards even if the program fails.
 func TestParentsFile(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
@@ -22,6 +24,8 @@ func TestParentsFile(t *testing.T) {
 			{ID: "0000000000002", State: "completed", Result: []byte("plain text")},
 			{ID: "0000000000003", State: "completed", Result: []byte{0xff, 0}},
 			{ID: "0000000000004"},
+			{ID: "0000000000005", State: "completed"},
+			{ID: "0000000000006", State: "completed", ResultOmitted: true},
 		}
 		task := &worker.RawTask{Kind: "job", Related: worker.Related{Parents: parents}}
 		outcome := worker.Try(t.Context(), handler(t, exec.Config{Command: command}), task, nil)
@@ -31,7 +35,9 @@ func TestParentsFile(t *testing.T) {
 		}
 		want := `[{"task_id":"0000000000001","ref":"a","state":"completed","result":{"n":1}},` +
 			`{"task_id":"0000000000002","state":"completed","result":"plain text"},` +
-			`{"task_id":"0000000000003","state":"completed","result_base64":"/wA="},{"task_id":"0000000000004","state":"deleted"}]`
+			`{"task_id":"0000000000003","state":"completed","result_base64":"/wA="},{"task_id":"0000000000004","state":"deleted"},` +
+			`{"task_id":"0000000000005","state":"completed"},` +
+			`{"task_id":"0000000000006","state":"completed","result":` + marker + `,"result_omitted":true}]`
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %q", command, got)
 		}
@@ -48,8 +54,8 @@ func TestParentsFile(t *testing.T) {
 
 func TestParentsFileFlagsDroppedResult(t *testing.T) {
 	for command, want := range map[string]string{
-		"seq 1 200000":                          `"state":"completed","result_dropped":true}]`,
-		`head -c 1048577 /dev/zero | tr '\0' x`: `"state":"completed","result_dropped":true}]`,
+		"seq 1 200000":                          `"result":` + marker + `,"result_dropped":true}]`,
+		`head -c 1048577 /dev/zero | tr '\0' x`: `"result":` + marker + `,"result_dropped":true}]`,
 		`head -c 1048576 /dev/zero | tr '\0' x`: `xxx"}]`,
 	} {
 		ran := workertest.RunRaw(t, handler(t, exec.Config{Command: command}), "job", nil)
