@@ -42,7 +42,8 @@
 //
 // Each program runs in its own process group. When the task's context is cancelled, that group and
 // those of the program's descendants, except under setsid, receive SIGTERM. All their processes
-// then have Config.KillAfter to exit before SIGKILL.
+// then have Config.KillAfter to exit before SIGKILL. If the worker dies, the kernel kills the
+// program's group, except with Config.Crontab.
 //
 // Processes that remain in the group when the program exits are killed, and named in the log and
 // the task's output. Those that read a pipe that nobody writes any more, other than the task's

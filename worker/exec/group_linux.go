@@ -37,11 +37,19 @@ func (c Config) runGroup(ctx context.Context, cmd *exec.Cmd, watcher groupWatche
 		return nil, err
 	}
 	defer release()
+	lifeline, err := newLifeline()
+	if err != nil {
+		return nil, err
+	}
+	defer lifeline.close()
 
 	if err := programs.start(cmd); err != nil {
 		return nil, err
 	}
 	pid := cmd.Process.Pid
+	if !c.Crontab { // as under cron, its jobs outlive the worker
+		lifeline.attach(pid)
+	}
 	watcher.started(pid)
 	exited := make(chan struct{})
 	go func() {
