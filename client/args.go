@@ -17,7 +17,8 @@ import (
 const DefaultQueue = "default"
 
 // Args are a task's arguments: a struct that marshals to JSON. Its kind selects the worker's
-// handler.
+// handler. A struct in them that has data but no exported field is refused with [ErrInvalid],
+// because it would arrive empty. To keep such a field out of the payload, tag it `json:"-"`.
 //
 // In an any, a number arrives as a float64, except for an integer that a float64 would change. That
 // is an int64 or else a uint64 if it fits, and otherwise a json.Number. The same applies to
@@ -52,6 +53,9 @@ func marshal(args Args) ([]byte, error) {
 		return r.payload, nil
 	}
 	payload, err := jsonvalue.Marshal(args)
+	if err == nil {
+		err = jsonvalue.CheckExported(args, payload)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: arguments of kind %q: %w", ErrInvalid, args.Kind(), err)
 	}

@@ -2,8 +2,12 @@ package client_test
 
 import (
 	"encoding/json"
+	"errors"
+	"math/big"
+	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/clienttest"
@@ -42,6 +46,53 @@ func TestOutboxRowsHideLargeFloatsFromTheDatabase(t *testing.T) {
 		row, err := json.Marshal(client.NewTask{Args: untyped{value}})
 		if got := strings.Contains(string(row), "payload_base64"); err != nil || got != want {
 			t.Errorf("%v: got %s and the error %v", value, row, err)
+		}
+	}
+}
+
+type refund struct{ order int }
+
+func (refund) Kind() string { return "refund" }
+
+func TestArgumentsThatWouldArriveEmptyAreRefused(t *testing.T) {
+	type cents struct{ amount int }
+	type OnlyEmbedded struct{ *cents }
+	type Optional struct {
+		Days int `json:",omitempty"`
+		db   *int
+	}
+	type Embedding struct {
+		cents
+		Empty struct{}
+	}
+	type Excluded struct {
+		queue string `json:"-"`
+	}
+	c := clienttest.NewMemory(t).Client()
+
+	for _, args := range []client.Args{
+		refund{42},
+		&refund{42},
+		untyped{cents{1}},
+		untyped{[]any{map[string]*cents{"a": {1}}}},
+		untyped{OnlyEmbedded{&cents{1}}},
+		untyped{errors.New("declined")},
+		untyped{*big.NewInt(1)}, // only the pointer has MarshalJSON
+	} {
+		if _, err := c.Enqueue(t.Context(), args); !errors.Is(err, client.ErrInvalid) {
+			t.Errorf("%#v: got the error %v, want ErrInvalid", args, err)
+		}
+	}
+	for _, value := range []any{
+		cents{},
+		map[string]struct{}{"a": {}},
+		Optional{db: new(1)},
+		Embedding{cents: cents{1}},
+		Excluded{"mail"},
+		[]any{"{}", time.Now(), big.NewInt(1), netip.IPv6Loopback()},
+	} {
+		if _, err := c.Enqueue(t.Context(), untyped{value}); err != nil {
+			t.Errorf("%#v: %v", value, err)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package jsonvalue
 import (
 	"encoding/json"
 	"reflect"
+	"strings"
 	"sync"
 )
 
@@ -34,7 +35,7 @@ type reference struct {
 }
 
 func (w *walker) walk(v reflect.Value) {
-	if !v.IsValid() || isMarshaler(v) || w.hasSeen(v) {
+	if !v.IsValid() || implements(v, marshaler) || w.hasSeen(v) {
 		return
 	}
 	w.visit(v)
@@ -47,11 +48,7 @@ func (w *walker) walk(v reflect.Value) {
 			w.walk(v.Index(i))
 		}
 	case reflect.Struct:
-		for i := range v.NumField() {
-			if isEncoded(v.Type().Field(i)) {
-				w.walk(v.Field(i))
-			}
-		}
+		w.walkFields(v)
 	case reflect.Map:
 		for _, element := range v.Seq2() {
 			w.walk(element)
@@ -60,8 +57,24 @@ func (w *walker) walk(v reflect.Value) {
 	}
 }
 
-func isMarshaler(v reflect.Value) bool {
-	return v.Type().Implements(marshaler) || (v.CanAddr() && v.Addr().Type().Implements(marshaler))
+// walkFields visits the fields of a struct. Those of an embedded struct count as its own.
+func (w *walker) walkFields(v reflect.Value) {
+	for field, value := range v.Fields() {
+		switch {
+		case !isEncoded(field):
+		case !isPromoting(field):
+			w.walk(value)
+		case value.Kind() == reflect.Struct:
+			w.walkFields(value)
+		case !value.IsNil() && !w.hasSeen(value):
+			w.walkFields(value.Elem())
+		}
+	}
+}
+
+// implements reports whether encoding/json can call the methods of an interface on v.
+func implements(v reflect.Value, methods reflect.Type) bool {
+	return v.Type().Implements(methods) || (v.CanAddr() && v.Addr().Type().Implements(methods))
 }
 
 func (w *walker) hasSeen(v reflect.Value) bool {
@@ -81,6 +94,16 @@ func (w *walker) hasSeen(v reflect.Value) bool {
 
 func isEncoded(field reflect.StructField) bool {
 	return (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-"
+}
+
+// isPromoting reports whether a field is an embedded struct whose fields JSON writes in its place.
+func isPromoting(field reflect.StructField) bool {
+	t := field.Type
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+	return field.Anonymous && name == "" && t.Kind() == reflect.Struct
 }
 
 // withInterface caches hasInterface, so that an ID in an int64 field costs no more than another number.
