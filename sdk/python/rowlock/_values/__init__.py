@@ -3,8 +3,8 @@
 `encode` writes a value according to its class, `decode` reads it according to an annotation, and `fallback` reads results that
 only version 0.2.0 accepted. `compare` finds what the round trip changes, and `shapes` records the standard types that it loses.
 `typed` combines them. `signature` applies that to a function, whose payload has one of the two forms in `layout`, `by_kind` to
-a payload without a function, and `stored` to a single value. `orm` loads database rows before they are encoded, and `nulls` lets
-models read their own defaults. `refusals` explains why a value cannot be encoded.
+a payload without a function, and `stored` to a single value. `orm` loads database rows before they are encoded, and `nulls` repairs
+the nulls that annotations refuse. `refusals` explains why a value cannot be encoded.
 """
 
 from __future__ import annotations

@@ -1,9 +1,13 @@
-"""Prepares JSON for Pydantic and msgspec, which write a field `note: str = None` as null but refuse to read that null."""
+"""Repairs JSON whose nulls an annotation refuses.
+
+Pydantic and msgspec write a field `note: str = None` as null, but refuse to read it. Go writes a nil slice or map as null.
+"""
 
 from __future__ import annotations
 
 import functools
 import typing
+from collections import deque
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -30,6 +34,38 @@ def omit_defaults(value: Any, *annotations: Any) -> Any:
         if not (item is None and fields and all(field.rejects_default for field in fields)):
             kept[key] = omit_defaults(item, *(field.hint for field in fields))
     return kept
+
+
+def as_empty(value: Any, *annotations: Any) -> Any:
+    """Replace each null that stands for a collection with an empty one, at any depth. In a union, every member must agree."""
+    options = [option for hint in annotations for option in _options(hint)]
+    if value is None:
+        empties = [_empty(option) for option in options]
+        return empties[0] if empties and all(empty == empties[0] for empty in empties) else None
+    if isinstance(value, list):
+        items = [arg for option in options for arg in typing.get_args(option) if arg is not ...]
+        return [as_empty(item, *items) for item in value]
+    if not isinstance(value, dict):
+        return value
+    filled = {}
+    for key, item in value.items():
+        fields = [field for option in options if (field := _field(option, key))]
+        is_default = item is None and any(field.rejects_default for field in fields)
+        filled[key] = item if is_default else as_empty(item, *(field.hint for field in fields))
+    return filled
+
+
+def _empty(hint: Any) -> list[Any] | dict[str, Any] | str | None:
+    """Return the JSON of an empty collection of a type, or None for any other type."""
+    cls = hints.class_of(hint)
+    if not isinstance(cls, type) or hints.is_typeddict(cls):
+        return None
+    if issubclass(cls, dict):
+        return {}
+    if issubclass(cls, (bytes, bytearray)):
+        return ""
+    is_open_tuple = cls is tuple and typing.get_args(hint)[-1:] in ((), (...,))
+    return [] if is_open_tuple or issubclass(cls, (list, set, frozenset, deque)) else None
 
 
 def _options(hint: Any) -> Iterator[Any]:

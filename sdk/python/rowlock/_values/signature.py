@@ -10,6 +10,8 @@ or an alias. After a second parameter is added, an old worker can mistake the ar
 
 from __future__ import annotations
 
+import copy
+import functools
 import inspect
 import json
 import sys
@@ -23,7 +25,7 @@ from rowlock._values import compare, fallback, hints, layout, orm, stored
 from rowlock._values.compare import Difference, Effect
 from rowlock._values.encode import DROPPED, KeyCollision, dumps, dumps_distinct, parse_distinct
 from rowlock._values.once import Warnings
-from rowlock._values.typed import MarksByName, Trial, Type, best_encoding, is_record
+from rowlock._values.typed import MarksByName, NilType, Trial, Type, best_encoding, is_record
 from rowlock.errors import InvalidError
 
 
@@ -59,6 +61,14 @@ class _Resolved:
         self.receipt_hint = self.result.hint
         if not (self.result.is_any or self.result.hint is bytes or fallback.annotations_of(fn)):
             self.receipt_hint = typing.Annotated[self.result.hint, fallback.UNCHECKED]
+
+    @functools.cached_property
+    def with_nil(self) -> _Resolved:
+        """The same parameters, which also accept Go's nil slices and maps."""
+        other = copy.copy(self)
+        other.types = {name: NilType(type_.hint, type_.takes_json) for name, type_ in self.types.items()}
+        other.extra = self.extra and NilType(self.extra.hint, self.extra.takes_json)
+        return other
 
 
 class Signature:
@@ -209,8 +219,15 @@ class Signature:
             value = json.loads(payload) if payload else {}
         except (ValueError, RecursionError) as e:
             raise quoting(f"the payload of {self._kind} is not valid JSON", e) from None
+        resolved = self._resolve()
+        read = functools.partial(self._read_from, sender) if sender else self._read
         try:
-            received = self._read_from(sender, value) if sender else self._read(value, self._resolve())
+            try:
+                received = read(value, resolved)
+            except ValueError:
+                if b"null" not in payload:
+                    raise
+                received = read(json.loads(payload), resolved.with_nil)  # the first attempt has taken the marks from `value`
         except ValueError as e:
             raise quoting(f"invalid payload for {self._kind}", e) from None
         arguments = {name: received.pop(name) for name in self._names if name in received}
@@ -255,9 +272,8 @@ class Signature:
                 raise
         return self._read_named(value, resolved, marks)  # a field has the name of a parameter
 
-    def _read_from(self, sender: Signature, payload: Any) -> dict[str, Any]:
+    def _read_from(self, sender: Signature, payload: Any, resolved: _Resolved) -> dict[str, Any]:
         """Read another function's payload. Its signature locates the arguments of the same names, and this one decodes them."""
-        resolved = self._resolve()
         fields = dict(payload) if isinstance(payload, dict) else {}
         marks = layout.take_marks(fields)
         value = fields if isinstance(payload, dict) else payload

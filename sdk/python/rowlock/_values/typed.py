@@ -7,7 +7,7 @@ import functools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from rowlock._values import fallback, hints, shapes
+from rowlock._values import fallback, hints, nulls, shapes
 from rowlock._values.compare import Difference, Effect
 from rowlock._values.encode import ENCODERS
 
@@ -81,6 +81,13 @@ class Type:
         if marks and isinstance(shape := marks[-1], dict) and not self.takes_json:
             return shapes.restore(value, shape, self.hint, _read_class)
         return value
+
+
+class NilType(Type):
+    """A type that reads null as an empty collection, unless it allows None."""
+
+    def read(self, value: Any, marks: Marks = ()) -> Any:
+        return super().read(nulls.as_empty(value, self.hint), marks)
 
 
 def is_record(hint: Any) -> bool:
