@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -127,10 +128,11 @@ class RunningTask:
         self._control.stopping.wait(seconds(duration))
         self.check()
 
-    def progress(self, percent: int, message: str = "") -> None:
+    def progress(self, percent: float, message: str = "") -> None:
         """Report progress, from 0 to 100 percent. It does not wait for the servers, and only the latest value is kept."""
         if (note := self._control.worker.note) is not None:
-            note(max(0, min(int(percent), 100)), message)
+            number = float(percent)
+            note(0 if math.isnan(number) else int(max(0, min(number, 100))), message)
 
     def write(self, text: str) -> int:
         """Append to the attempt's output: `print("…", file=current_task())`.

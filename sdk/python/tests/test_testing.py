@@ -455,6 +455,17 @@ class Failures(unittest.TestCase):
 
 
 class Attempts(unittest.TestCase):
+    def test_a_progress_that_is_not_finite_fails_no_attempt(self) -> None:
+        seen = []
+
+        @task
+        def empty() -> None:
+            for percent in ("nan", "inf", "-inf", "49.9"):
+                current_task().progress(float(percent))
+
+        end = rowlock.testing.run(empty.new(), on_progress=lambda percent, _: seen.append(percent))
+        self.assertEqual((end.state, seen), ("completed", [0, 100, 0, 49]))
+
     def test_a_handler_sees_what_the_test_says(self) -> None:
         seen = []
 

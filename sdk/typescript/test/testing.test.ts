@@ -237,6 +237,14 @@ describe("the fields of the API", () => {
 });
 
 describe("a handler by itself", () => {
+  it("may report a progress that is not finite", async () => {
+    const empty = task("empty", (_: undefined, t) => {
+      for (const done of [0, 1, -1]) t.progress(done / 0);
+    });
+    const { outcome, progress } = await runTask(empty);
+    assert.deepEqual([outcome, ...progress.map((p) => p.percent)], ["completed", 0, 100, 0]);
+  });
+
   it("returns its result, progress and log", async () => {
     const build = task("build", ({ rows }: { rows: number }, t) => {
       t.progress(50, "half");

@@ -1,6 +1,5 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { format } from "node:util";
-import { RowlockError } from "../errors.js";
 import type { Failure, State } from "../info.js";
 import type { JournalStore } from "../steps/store.js";
 import type { Hints } from "../values/hints.js";
@@ -163,8 +162,8 @@ export function connect(data: TaskData, hints: Hints | undefined, surroundings: 
   };
   task.output = (text) => surroundings.output(text);
   task.progress = (percent, message = "") => {
-    if (!Number.isFinite(percent)) throw new RowlockError("invalid", `progress takes 0 to 100 percent, not ${percent}`);
-    surroundings.progress(Math.round(Math.min(Math.max(percent, 0), 100)), String(message));
+    const bounded = Math.min(Math.max(percent, 0), 100) || 0; // done / total is NaN for an empty list
+    surroundings.progress(Math.round(bounded), String(message));
   };
   for (const parent of task.parents) {
     if (parent.resultOmitted) failOnRead(parent, "result", () => omittedError(parent.taskId));
