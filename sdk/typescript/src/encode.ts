@@ -6,7 +6,7 @@ import type { NewTask } from "./task.js";
 import { currentTrace } from "./trace.js";
 import { type Hints, hintLabels, sealHints } from "./values/hints.js";
 import { decodePayload, type Encoded } from "./values/payload.js";
-import { snapshot, type ValuePolicy } from "./values/policy.js";
+import { snapshotArguments, type ValuePolicy } from "./values/policy.js";
 import { validate, validateDecoded } from "./values/schema.js";
 
 /** Sees every task before it is encoded, including those of workflows, batches and schedules. It returns the task to use, or throws. */
@@ -38,7 +38,7 @@ export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Re
   const task = apiOptions(mergeOptions(t.type.options, t.options));
   task.kind = kind;
   if (!encoding.template) task.trace_context ??= currentTrace(); // a new trace would change the schedule
-  const { bytes, hints, change } = snapshot(encoding, t.payload, what);
+  const { bytes, hints, change } = snapshotArguments(encoding, t.payload, what);
   const own = task.labels as object | undefined;
   // What the worker will decode is validated, rather than what the caller passed.
   if (schema) await (change ? validateDecoded : validate)(schema, decodePayload({ bytes, hints }), what, bytes);

@@ -53,6 +53,8 @@ class Index extends Map<string, number> {
 }
 
 const MANY_DATES = Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`key${i}`, new Date(i)]));
+/** As payloads, these are refused. */
+const TYPED_ARRAYS: unknown[] = [new Int16Array([1]), new Float64Array()];
 const VALUES: unknown[] = [
   ...[
     undefined,
@@ -71,7 +73,7 @@ const VALUES: unknown[] = [
     Array(2),
     { a: undefined },
   ],
-  ...[new Date(5), Buffer.from("a"), new Uint8Array([255]), new Int16Array([1]), new Float64Array(), Tags.of(1)],
+  ...[new Date(5), Buffer.from("a"), new Uint8Array([255]), Tags.of(1), ...TYPED_ARRAYS],
   ...[
     new Row(),
     new Order(),
@@ -167,13 +169,15 @@ describe("a call that ran on the last release", () => {
       let delivered = 0;
       for (const [place, wrap] of Object.entries(PLACES)) {
         for (const value of [...VALUES, ...LOSSY]) {
-          const want = await deliver(use, wrap(value), released);
+          const old = await deliver(use, wrap(value), released);
           for (const producer of [released, CURRENT]) {
+            const isRefused = producer === CURRENT && use !== "result" && TYPED_ARRAYS.includes(value);
+            const want = isRefused ? undefined : old;
             const got = await deliver(use, wrap(value), producer, CURRENT);
             if (!isDeepStrictEqual(got, want))
               problems.push(`${inspect(value)} as ${place}: got ${inspect(got)}, want ${inspect(want)}`.slice(0, 200));
           }
-          if (want) delivered++;
+          if (old) delivered++;
         }
       }
       assert.deepEqual(problems, []);

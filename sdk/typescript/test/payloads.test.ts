@@ -136,6 +136,39 @@ describe("a payload", () => {
     }
   });
 
+  it("is refused if it would arrive without its data, but not as the value of a step", async () => {
+    class Money {
+      id = 7;
+      #cents = 999;
+      get cents(): number {
+        return this.#cents;
+      }
+    }
+    class Euros extends Money {}
+    const client = new TestClient({ logger: null });
+    for (const value of [new Money(), new Euros(), Float32Array.of(1)]) {
+      const refusal = invalid(/^list\.0 in the payload.* is an instance of /);
+      await assert.rejects(client.enqueue("x", { list: [value] }), refusal);
+      const stepper = task("stepper", async (_: unknown) => void (await steps.run("charge", () => value)));
+      await assert.rejects(runTask(stepper, { list: [value] }), refusal);
+      assert.equal((await runTask(stepper, null)).outcome, "completed");
+    }
+  });
+
+  it("may have private fields that only methods use", async () => {
+    class Cached {
+      id = 7;
+      #cache = new Map<string, number>();
+      look(key: string): number | undefined {
+        return this.#cache.get(key);
+      }
+      get label(): string {
+        return `#${this.id}`;
+      }
+    }
+    assert.deepEqual(await delivered(new Cached(), new TestClient({ logger: null })), { id: 7 });
+  });
+
   it("is refused if its type hints do not fit", async () => {
     const dates = Object.fromEntries(Array.from({ length: 500 }, (_, i) => [`key${i}`, new Date()]));
     const labels = Object.fromEntries(Array.from({ length: 32 }, (_, i) => [`key${i}`, ""]));

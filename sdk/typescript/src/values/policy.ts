@@ -3,7 +3,7 @@
 import type { Logger } from "../call.js";
 import type { Codec } from "../codec.js";
 import { RowlockError } from "../errors.js";
-import { type Encoded, encodePayload } from "./payload.js";
+import { type Encoded, encodeArguments, encodePayload } from "./payload.js";
 import { logDisclosed } from "./secrecy.js";
 
 /** Bounds the memory for warnings that were already given. */
@@ -38,7 +38,15 @@ export function valuePolicy(
  * generate, pass a `group`: a change is then logged once for each group and type.
  */
 export function snapshot(policy: ValuePolicy, value: unknown, what: string, group?: string): Encoded {
-  const encoded = encodePayload(value, what);
+  return judge(policy, encodePayload(value, what), what, group);
+}
+
+/** Like `snapshot`, for the payload of a task. */
+export function snapshotArguments(policy: ValuePolicy, value: unknown, what: string, group?: string): Encoded {
+  return judge(policy, encodeArguments(value, what), what, group);
+}
+
+function judge(policy: ValuePolicy, encoded: Encoded, what: string, group: string | undefined): Encoded {
   const { change } = encoded;
   if (change && policy.strictValues) throw new RowlockError("invalid", change.message);
   if (change) {

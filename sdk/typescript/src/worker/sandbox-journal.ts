@@ -10,7 +10,7 @@ import { keepPlain } from "../steps/cache.js";
 import type { Entry, JournalStore, Page, Terms, Write, Written } from "../steps/store.js";
 import { type NewTask, task } from "../task.js";
 import { decodePayload, type Encoded } from "../values/payload.js";
-import { snapshot } from "../values/policy.js";
+import { snapshotArguments } from "../values/policy.js";
 import type { LeasedTask } from "./leased-task.js";
 import { RetryAfter, retryDelayOf, type StopCause } from "./outcome.js";
 import { stoppedBy } from "./running.js";
@@ -98,7 +98,7 @@ export class SandboxStore implements JournalStore {
   async encodeChild(child: NewTask): Promise<object> {
     const encoding = { codec: PLAIN, strictValues: this.strictValues, warn: this.warn.bind(this), middleware: [] };
     const { kind } = child.type;
-    const payload = snapshot(encoding, child.payload, `the payload of kind ${JSON.stringify(kind)}`);
+    const payload = snapshotArguments(encoding, child.payload, `the payload of kind ${JSON.stringify(kind)}`);
     const options = structuredClone(mergeOptions(child.type.options, child.options));
     await encodeTask(encoding, child); // applies the schema, which cannot be sent
     return this.#call({ child: { kind, payload, options } });
