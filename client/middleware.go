@@ -11,8 +11,11 @@ type EnqueueFunc func(ctx context.Context, tasks []NewTask) ([]Receipt, error)
 
 // Middleware wraps enqueueing. It can add options, reject or count tasks, or propagate a trace. It
 // receives all tasks of one Enqueue, EnqueueMany or graph together, and must forward the same
-// number. Schedule templates and batch callbacks do not pass through it, because the servers
-// enqueue those tasks later.
+// number. Batch callbacks do not pass through it.
+//
+// The tasks of a schedule pass through it when the schedule is put. The context then has none of
+// the caller's values, and the receipts have no IDs. A middleware that fails or panics there is
+// left out, with a warning.
 type Middleware func(next EnqueueFunc) EnqueueFunc
 
 // around wraps enqueue in the middleware. The first is the outermost.

@@ -225,12 +225,15 @@ func (t ScheduleTick) MarshalJSON() ([]byte, error) {
 // Schedules manages schedules. A schedule enqueues its task once per tick, even across leader
 // changes.
 type Schedules struct {
-	service rowlockv1.ScheduleServiceClient
-	logger  *slog.Logger
+	service    rowlockv1.ScheduleServiceClient
+	logger     *slog.Logger
+	middleware []Middleware
 }
 
 // Schedules returns the schedule API.
-func (c *Client) Schedules() Schedules { return Schedules{c.schedules, c.warnings} }
+func (c *Client) Schedules() Schedules {
+	return Schedules{c.schedules, c.warnings, c.config.Middleware}
+}
 
 // Put creates or replaces a schedule. A paused schedule stays paused. The expression is a cron
 // expression with five or six fields, @hourly, @daily, @weekly, @monthly, @yearly, or an interval
@@ -248,7 +251,8 @@ func (s Schedules) Put(
 	if err != nil {
 		return nil, err
 	}
-	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Task: task}, options)
+	given := []NewTask{{Args: args, Options: []Option{taskOptionsOf(options)}}}
+	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Task: task}, given, options)
 }
 
 // PutWorkflow is like Put, but each tick atomically enqueues a graph. Its tasks can depend only on
@@ -265,7 +269,7 @@ func (s Schedules) PutWorkflow(
 		return nil, err
 	}
 	workflow := &rowlockv1.ScheduledWorkflow{Name: graph.name, Tasks: tasks}
-	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Workflow: workflow}, options)
+	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Workflow: workflow}, graph.given(), options)
 }
 
 // PutBatch is like Put, but each tick atomically creates, fills and closes a batch. The batch has
@@ -290,16 +294,17 @@ func (s Schedules) PutBatch(
 	if err != nil {
 		return nil, err
 	}
-	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Batch: scheduled}, options)
+	return s.put(ctx, name, expression, &rowlockv1.PutScheduleRequest{Batch: scheduled}, tasks, options)
 }
 
-// put completes and sends a request that already has its task, workflow or batch. A request can ask
-// the servers to skip a new schedule whose ticks are all in the past. If they do, put returns
-// errEnded.
+// put completes and sends a request that already has its task, workflow or batch, built from given.
+// A request can ask the servers to skip a new schedule whose ticks are all in the past. If they do,
+// put returns errEnded.
 func (s Schedules) put(
 	ctx context.Context,
 	name, expression string,
 	req *rowlockv1.PutScheduleRequest,
+	given []NewTask,
 	options []ScheduleOption,
 ) (*ScheduleInfo, error) {
 	req.Name = name
@@ -317,6 +322,10 @@ func (s Schedules) put(
 	// comes last.
 	req.Spec.Expression = withDialect(req.GetSpec().GetExpression())
 
+	req, err := s.withMiddleware(ctx, req, given)
+	if err != nil {
+		return nil, err
+	}
 	resp, err := s.service.PutSchedule(ctx, req)
 	if err != nil {
 		return nil, withOptionNames(err)

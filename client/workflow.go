@@ -51,6 +51,15 @@ func (g *Graph) build() (tasks []*rowlockv1.NewTask, err error) {
 	return tasks, nil
 }
 
+// given returns the graph's tasks as they were added.
+func (g *Graph) given() []NewTask {
+	tasks := make([]NewTask, len(g.tasks))
+	for i, t := range g.tasks {
+		tasks[i] = t.from
+	}
+	return tasks
+}
+
 // GraphReceipt is the outcome of enqueueing a graph.
 type GraphReceipt struct {
 	// WorkflowID is the ID of the graph's first task.
@@ -110,10 +119,6 @@ func (w Workflows) Enqueue(ctx context.Context, g *Graph) (GraphReceipt, error) 
 	if len(w.client.config.Middleware) == 0 {
 		return w.enqueue(ctx, g.name, tasks)
 	}
-	from := make([]NewTask, len(g.tasks))
-	for i, t := range g.tasks {
-		from[i] = t.from
-	}
 	var receipt GraphReceipt
 	_, err = around(w.client.config.Middleware, func(ctx context.Context, changed []NewTask) ([]Receipt, error) {
 		if len(changed) != len(g.tasks) {
@@ -136,7 +141,7 @@ func (w Workflows) Enqueue(ctx context.Context, g *Graph) (GraphReceipt, error) 
 			receipts[i].ID = receipt.TaskIDs[t.ref]
 		}
 		return receipts, nil
-	})(ctx, cloneTasks(from))
+	})(ctx, cloneTasks(g.given()))
 	return receipt, err
 }
 

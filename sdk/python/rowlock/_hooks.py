@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import inspect
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncContextDecorator, ContextDecorator
+from contextvars import Context
 from typing import Any
 
 from rowlock import _trace
@@ -30,17 +32,51 @@ def prepare(task: NewTask, codec: Codec | None) -> NewTask:
     """Return a task as it is to be sent: with the caller's trace, and the changes of the hooks."""
     if task.options.get("trace_context") is None and (context := _trace.context()):
         task = task.with_options({"trace_context": context})
-    if before:  # a hook that changes the labels in place must not change those of the decorator
-        task = task.with_options({"labels": dict(task.options.get("labels") or {})})
     for hook in before:
-        if (changed := hook(task)) is not None:
-            if not isinstance(changed, NewTask):
-                raise InvalidError(f"the enqueue hook {hook!r} returned a {type(changed).__name__}: expected a NewTask or None")
-            lost = task.request_id and not changed.request_id
-            task = with_request_id(changed, task.request_id) if lost else changed
+        task = _apply(hook, task)
     if headers := _trace.headers():
         task = task.with_options({"labels": _trace.with_headers(task.options.get("labels") or {}, headers, codec)})
     return task
+
+
+def prepare_templates(schedule: str, tasks: Sequence[NewTask]) -> list[NewTask]:
+    """Return the tasks of a schedule as they are to be stored. Its ticks belong to no request, and so to no trace.
+
+    The hooks run in an empty context and in a new thread, so that they see neither context variables nor thread-local ones.
+    """
+    if before:
+        with ThreadPoolExecutor(1, "rowlock-hooks") as thread:
+            tasks = thread.submit(Context().run, _apply_those_that_work, schedule, tasks).result()
+    return [task.with_options({"trace_context": None}) for task in tasks]
+
+
+def _apply_those_that_work(schedule: str, tasks: Sequence[NewTask]) -> list[NewTask]:
+    changed = [*tasks]
+    for hook in before:
+        failure = ""
+        for i, task in enumerate(changed):
+            try:
+                changed[i] = _apply(hook, task)
+            except Exception as e:  # a hook that needs a request can raise anything
+                failure = type(e).__name__  # its text may quote the payload
+        if failure:
+            log.warning(
+                "schedule %s: the enqueue hook %r is left out, because it raises %s outside a request", schedule, hook, failure
+            )
+    return changed
+
+
+def _apply(hook: Callable[[NewTask], NewTask | None], task: NewTask) -> NewTask:
+    """Return a task with the changes of one hook."""
+    # A hook that changes the labels in place must not change those of the decorator.
+    task = task.with_options({"labels": dict(task.options.get("labels") or {})})
+    changed = hook(task)
+    if changed is None:
+        return task
+    if not isinstance(changed, NewTask):
+        raise InvalidError(f"the enqueue hook {hook!r} returned a {type(changed).__name__}: expected a NewTask or None")
+    is_id_lost = task.request_id and not changed.request_id
+    return with_request_id(changed, task.request_id) if is_id_lost else changed
 
 
 def announce(task: NewTask, task_id: str) -> None:

@@ -23,7 +23,8 @@ Around = TypeVar("Around", bound=_hooks.Middleware)
 def before_enqueue(hook: Before) -> Before:
     """Register a function that gets each task before it is sent, and may return a changed copy.
 
-    If it raises an exception, the caller gets that exception and no task of the call is enqueued.
+    If it raises an exception, the caller gets that exception and no task of the call is enqueued. For the tasks of a schedule,
+    it runs outside the caller's context, and is left out if it raises.
     """
     _check(hook)
     _hooks.before = _hooks.before if hook in _hooks.before else (*_hooks.before, hook)

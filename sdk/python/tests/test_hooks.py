@@ -6,6 +6,7 @@ import contextvars
 import itertools
 import json
 import logging
+import threading
 
 import rowlock
 from rowlock import Graph, InvalidError, NewBatch, NewTask, current_task, hooks, outbox, steps
@@ -42,7 +43,7 @@ class Hooks(Case):
         row = json.loads(outbox.statement([new("outbox")])[1])[0]
         self.client.schedules.put("hooks", "@yearly", new("schedule"))
         sent = ["one", "by kind", "async", "many", "async many", "graph", "message", "member"]
-        self.assertEqual(before, [*sent, "callback", "outbox"])
+        self.assertEqual(before, [*sent, "callback", "outbox", "schedule"])
         self.assertEqual([self.client.get(i).labels for i in after], [new.options["labels"] for new in after.values()])
         self.assertEqual(
             [(self.client.get(i).labels["path"], self.client.get(i).labels["tenant"]) for i in after], [(p, "ada") for p in sent]
@@ -51,6 +52,46 @@ class Hooks(Case):
         self.start(t)
         callback = self.client.batches.wait(batch.batch_id, 60).on_success
         self.assertEqual(self.client.result(callback.task_id, 60), {"own": "1", "path": "callback", "tenant": "ada"})
+
+    def stored(self):
+        return self.client.call("GET", f"/v1/schedules/{self.queue}")["schedule"]
+
+    def test_a_schedule_gets_the_changes_that_need_no_request(self):
+        tenant, local, schedules = contextvars.ContextVar("tenant"), threading.local(), self.client.schedules
+        tenant.set("acme")
+        local.user = "ada"
+        self.hook(rowlock.before_enqueue, lambda t: t.with_labels({"tenant": tenant.get()}))
+        self.hook(rowlock.before_enqueue, lambda t: t.with_options({"fair_key": t.payload["customer"]}))
+        self.hook(rowlock.before_enqueue, lambda t: t.with_labels({"user": local.user}))
+        trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+        new = NewTask("sync", {"customer": "c"}, {"queue": self.queue, "trace_context": trace})
+
+        with self.assertLogs("rowlock", "WARNING") as logs:
+            schedules.put(self.queue, "@yearly", new)
+            tasks = [self.stored()["task"]]
+            schedules.put(self.queue, "@yearly", Graph().add("a", new).add("b", new, after="a"))
+            tasks += self.stored()["workflow"]["tasks"]
+            schedules.put_batch(self.queue, "@yearly", NewBatch(on_success=new), [new])
+            tasks += [self.stored()["batch"]["on_success"], *self.stored()["batch"]["tasks"]]
+        self.assertEqual([(t["fair_key"], t["labels"], t["trace_context"]) for t in tasks], [("c", {}, "")] * 5)
+        self.assertIn("is left out, because it raises LookupError", logs.output[0])
+
+    def test_a_hook_restarts_no_ended_schedule(self):
+        @self.task
+        def sync(customer: str) -> None:
+            raise rowlock.Permanent("gone")
+
+        def put(customer):
+            return self.client.schedules.put(self.queue, "@every 1s", sync.new(customer), end_after_failures=1)
+
+        put("a")
+        self.addCleanup(self.client.schedules.delete, self.queue)
+        rowlock.Worker([sync], client=self.client, max_tasks=1).run()
+        self.assertEqual(self.stored()["ended"], "max_failures")
+
+        self.hook(rowlock.before_enqueue, lambda t: t.with_options({"fair_key": t.payload["customer"]}))
+        self.assertEqual(put("a").ended, "max_failures")
+        self.assertEqual((put("b").ended, self.stored()["task"]["fair_key"]), ("", "b"))
 
     def test_a_child_is_seen_once_in_the_context_of_its_parent(self):
         calls, child = [], self.task(labels)

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Codec, payloadSubject } from "./codec.js";
 import { RowlockError } from "./errors.js";
+import { outsideRequests } from "./neutral.js";
 import { apiOptions, mergeOptions } from "./options.js";
 import type { NewTask } from "./task.js";
 import { currentTrace } from "./trace.js";
@@ -9,7 +10,10 @@ import { decodePayload, type Encoded } from "./values/payload.js";
 import { snapshotArguments, type ValuePolicy } from "./values/policy.js";
 import { validate, validateDecoded } from "./values/schema.js";
 
-/** Sees every task before it is encoded, including those of workflows, batches and schedules. It returns the task to use, or throws. */
+/**
+ * Sees every task before it is encoded, including those of workflows and batches. It returns the task to use, or throws. For the tasks
+ * of a schedule, it runs outside the caller's asynchronous context, and is left out if it throws.
+ */
 export type EnqueueMiddleware = (task: NewTask) => NewTask;
 
 /** The settings that decide how tasks are encoded. */
@@ -47,6 +51,26 @@ export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Re
   const sealedHints = await sealHints(encoding.codec, hints, payload);
   if (hints) task.labels = { ...own, ...hintLabels(hints, what, own, sealedHints) };
   return task;
+}
+
+/** Returns the middleware for the tasks of one schedule, whose ticks belong to no request. It warns once of each that throws. */
+export function forSchedules(
+  middleware: readonly EnqueueMiddleware[],
+  warn: (message: string) => void,
+): EnqueueMiddleware[] {
+  return middleware.map((change, index) => {
+    let hasWarned = false;
+    return (task) => {
+      try {
+        return outsideRequests(() => change(task));
+      } catch {
+        // The error's text may quote the payload.
+        if (!hasWarned) warn(`middleware[${index}] is left out, because it throws outside a request`);
+        hasWarned = true;
+        return task;
+      }
+    };
+  });
 }
 
 /** Encodes the new payload of an existing task, which keeps the type hints of its old one. */

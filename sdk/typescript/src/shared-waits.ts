@@ -1,8 +1,8 @@
-import { AsyncResource } from "node:async_hooks";
 import { clearTimeout, performance, setTimeout } from "./clock.js";
 import { RowlockError } from "./errors.js";
 import type { ApiTask } from "./info.js";
 import type { Call, Caller } from "./link.js";
+import { outsideRequests } from "./neutral.js";
 import { type ShortCalls, watchDeadline } from "./short-calls.js";
 import { onAbort } from "./signals.js";
 import type { Entry } from "./steps/store.js";
@@ -46,9 +46,6 @@ const MAX_WAITS = 1_000;
 const PAUSE_PER_WAIT = 0.1;
 const SHORTEST_PAUSE = 20;
 const LONGEST_PAUSE = 2_000;
-
-/** The context in which the SDK was loaded. A poll in a waiter's context would inherit its task and its trace. */
-const neutral = new AsyncResource("rowlock.waits");
 
 /**
  * Polls for the waits of one token, with one request at a time. It asks about all of them in rounds, and about a single one when that
@@ -131,7 +128,7 @@ export class SharedWaits {
     if (this.#polling || this.#waiters.size === 0) return;
     const gathering = Math.min(this.#waiters.size * PAUSE_PER_WAIT, SHORTEST_PAUSE); // for more urgent waiters
     const pause = this.#urgent.size > 0 ? gathering : Math.ceil(this.#nextRound() - performance.now());
-    this.#timer = neutral.runInAsyncScope(() => setTimeout(() => void this.#poll(), Math.max(pause, 0)));
+    this.#timer = outsideRequests(() => setTimeout(() => void this.#poll(), Math.max(pause, 0)));
   }
 
   #nextRound(): number {
