@@ -90,7 +90,7 @@ class Channel(virtual.Channel):
         if lease := _celery.running_lease():  # a full quota accepts the follow-ups of a running task
             tasks = [task | {"added_by": lease} for task in tasks]
         if tasks:
-            self._cluster.enqueue(tasks)
+            self._cluster.enqueue(tasks, publication.identity())
         elif publication.is_task:
             route = f"exchange {publication.exchange!r} with routing key {publication.routing_key!r}"
             raise QueueNotFound(f"{route} reaches no queue in task_queues, and no running worker of a Broadcast queue")

@@ -7,6 +7,7 @@ import hashlib
 import os
 import re
 import uuid
+from collections.abc import Hashable
 from typing import Any
 
 from rowlock import _config, _fork, _plan, errors
@@ -91,9 +92,9 @@ class Cluster:
         """Send a request with an ID, so that its retries are applied once."""
         return self.post(path, body | {"request_id": uuid.uuid4().hex}, **options)
 
-    def enqueue(self, tasks: list[Message]) -> None:
-        """Enqueue each task once, and raise the first error."""
-        for result in _plan.run(self._transport, self._producers.get().enqueue(tasks, None)):
+    def enqueue(self, tasks: list[Message], identity: Hashable = None) -> None:
+        """Enqueue each task once, and raise the first error. `identity` is that of `Producer.enqueue`."""
+        for result in _plan.run(self._transport, self._producers.get().enqueue(tasks, None, identity=identity)):
             if isinstance(result, errors.RowlockError):
                 raise result
             if result.get("error"):

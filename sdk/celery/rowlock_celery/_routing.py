@@ -6,7 +6,7 @@ queues are read from the sessions of their consumers.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from typing import Any
 
@@ -34,6 +34,13 @@ class Publication:
     """The declared durable queues that match the routing key."""
     temporary_queues: set[str]
     """The same for temporary queues."""
+
+    def identity(self) -> Hashable:
+        """Return what a resend of a task shares with the original. The ID alone would also match a new call with a fixed ID."""
+        if not self.is_task:
+            return None
+        headers = self.message["headers"]
+        return str(headers.get("id")), str(headers.get("retries")), self.exchange, self.routing_key, self.message["body"]
 
 
 def route(publication: Publication, listeners: Listeners = _bus.listeners) -> list[Message]:

@@ -5,6 +5,7 @@ import os
 import time
 import uuid
 from base64 import b64decode
+from unittest import mock
 
 from kombu import Connection, Consumer, Exchange, Producer, Queue
 from kombu.exceptions import OperationalError
@@ -70,6 +71,38 @@ class Producing(Case):
             site.send("note", "once")
         until(lambda: site.queue_info()["pending"] != "0", "the task")
         self.assertEqual(site.queue_info()["pending"], "1")
+
+    def send_without_a_response(self, site, argument, task_id):
+        self.proxy.loses_response = lambda path, body: path == "/v1/tasks"
+        with self.assertRaisesRegex(OperationalError, "may or may not"):
+            site.send("note", argument, task_id=task_id)
+        self.proxy.loses_response = lambda path, body: False
+
+    def assert_pending(self, site, count):
+        until(lambda: int(site.queue_info()["pending"]) >= count, "the tasks")
+        self.assertEqual(site.queue_info()["pending"], str(count))
+
+    def test_resend_after_a_lost_response_is_stored_once(self):
+        site = self.site_behind_proxy(options="timeout=2")
+        for turn in (1, 2):  # with a request ID, and then in a producer session
+            self.send_without_a_response(site, "callback", f"id{turn}")
+            for _ in range(10):
+                site.send("note", "between")
+            site.send("note", "callback", task_id=f"id{turn}")
+            self.assert_pending(site, 11 * turn)
+
+    def test_deliberate_second_sends_are_stored(self):
+        site = self.site_behind_proxy(options="timeout=2")
+        self.send_without_a_response(site, "first", "fixed")
+        site.send("note", "other arguments", task_id="fixed")
+        self.assert_pending(site, 2)
+        for _ in range(2):  # only the first one is a resend
+            site.send("note", "first", task_id="fixed")
+        self.assert_pending(site, 3)
+        with mock.patch("rowlock._producer.RESEND_WINDOW", 0):
+            self.send_without_a_response(site, "hourly", "fixed")
+        site.send("note", "hourly", task_id="fixed")
+        self.assert_pending(site, 5)
 
     def test_reply_without_a_listener_is_not_stored(self):
         site = self.new_site()
