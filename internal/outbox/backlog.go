@@ -40,6 +40,8 @@ type entry struct {
 	seen time.Time // when this row or a later one was first read
 	lane *lane     // nil if the row is parked
 
+	size uint32 // of its task, in bytes
+
 	asleep bool // it must not be sent yet
 	queued bool // it is among its lane's heads
 	gone   bool // it has left the backlog; lanes and timers drop it when they reach it

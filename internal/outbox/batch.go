@@ -45,6 +45,7 @@ func (c *chain) head() *entry { return c.rows[0] }
 type batch struct {
 	chains  []*chain
 	chainOf map[*entry]*chain // the chain of each row in the batch
+	bytes   int               // the size of the rows' tasks
 	// chosenAt is when the batch was chosen. The room of a lane is read as of this time.
 	chosenAt time.Time
 	taken    map[*lane]int // how many of the batch's rows count against each lane's room
@@ -93,7 +94,7 @@ func (b *backlog) nextBatch(now time.Time) *batch {
 	return next
 }
 
-func (t *batch) isFull() bool { return len(t.chainOf) >= maxBatchRows }
+func (t *batch) isFull() bool { return len(t.chainOf) >= maxBatchRows || t.bytes >= maxBatchBytes }
 
 // hasRoom reports whether the batch has taken fewer rows from a lane than the lane allows.
 func (t *batch) hasRoom(lane *lane) bool { return t.taken[lane] < lane.room(t.chosenAt) }
@@ -154,6 +155,7 @@ func (b *backlog) mayJoin(batch *batch, chain *chain, row *entry) bool {
 func (t *batch) add(chain *chain, row *entry) {
 	chain.rows = append(chain.rows, row)
 	t.chainOf[row] = chain
+	t.bytes += int(row.size)
 	hasFailed := row.state != waiting
 	if row != chain.head() || hasFailed {
 		t.taken[chain.head().lane]++

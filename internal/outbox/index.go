@@ -253,8 +253,6 @@ func (x *index) pairWithRows(entries []*entry, found []record) iter.Seq2[*entry,
 // add puts a row that was read with its task into the backlog. The row is not sent before its retry
 // is due, nor before sleep has passed.
 func (x *index) add(row record, sleep time.Duration) {
-	queue, keys := row.route(x.seed)
-
 	// A row that was refused for lack of capacity needs no backoff, because its lane limits the
 	// retries. A long one that is stored nevertheless is cut short.
 	lackedCapacity := row.state == noRoom || row.state == oversized
@@ -266,10 +264,11 @@ func (x *index) add(row record, sleep time.Duration) {
 		position: row.position,
 		id:       row.id,
 		version:  row.version,
-		task:     maphash.String(x.seed, row.task),
-		keys:     keys,
+		task:     row.task.hash,
+		keys:     row.task.keys,
+		size:     uint32(row.size),
 	}
-	x.put(added, queue, max(row.dueIn, sleep), time.Now())
+	x.put(added, row.task.queue, max(row.dueIn, sleep), time.Now())
 }
 
 // markEdited marks the claimed rows whose tasks have changed since they were read. Such a row may

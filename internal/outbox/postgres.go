@@ -44,6 +44,7 @@ func (o *postgres) expressions() expressions {
 	return expressions{
 		id:      "id::text",
 		task:    "task::text",
+		size:    "octet_length(task::text)",
 		retryAt: "extract(epoch FROM retry_at)::text",
 		now:     "extract(epoch FROM " + o.retryCutoff + ")::text",
 	}

@@ -27,6 +27,9 @@ import (
 const (
 	// maxBatchRows is the maximum number of rows in one batch.
 	maxBatchRows = 500
+	// maxBatchBytes limits the tasks that one statement reads, and so those of a batch. A batch can
+	// exceed it by its last row, or by the chain behind a row in doubt.
+	maxBatchBytes = 16 << 20
 	// maxConcurrentRequests is the maximum number of concurrent enqueue requests.
 	maxConcurrentRequests = 64
 	// maxGroupBytes limits the encoded tasks of the rows that share a request.
@@ -128,6 +131,7 @@ type dialect interface {
 // expressions are SQL expressions over a row.
 type expressions struct {
 	id, task     string // as text
+	size         string // of task, in bytes
 	retryAt, now string // in Unix seconds; a retry is due if retryAt is not after now
 }
 

@@ -31,7 +31,7 @@ func (o *sqlite) stopRetries(context.Context) error {
 }
 
 func (o *sqlite) expressions() expressions {
-	return expressions{id: "id", task: "task", retryAt: "retry_at", now: fmt.Sprint(o.now().Unix())}
+	return expressions{id: "id", task: "task", size: "length(CAST(task AS BLOB))", retryAt: "retry_at", now: fmt.Sprint(o.now().Unix())}
 }
 
 func (*sqlite) hasPosition(positions []int64) string {
