@@ -74,6 +74,29 @@ func TestOutbox(t *testing.T) {
 	}
 }
 
+// TestOutboxConnectsToTheWritableServer lists a read-only server first, as after a failover.
+func TestOutboxConnectsToTheWritableServer(t *testing.T) {
+	t.Parallel()
+	standby := postgres.Start(t)
+	primary := postgres.Start(t)
+	standby.Run(outbox.Default.Schema())
+	standby.Run("ALTER DATABASE postgres SET default_transaction_read_only = on")
+	primary.Run(outbox.Default.Schema())
+	primary.Run(`INSERT INTO rowlock_outbox (task) VALUES ('{"queue": "mail"}')`)
+	n := serve(t, t.TempDir(), nil)
+
+	host, _, _ := strings.Cut(standby.DSN(), " ")
+	both := strings.Replace(primary.DSN(), "host=", host+",", 1)
+	if out := must(t, n, "outbox", "--dsn", both, "--once", "-o", "json"); !strings.Contains(out, `"enqueued": 1`) {
+		t.Errorf("with both servers: %s", out)
+	}
+	if code, _, stderr := rowlock(t, n, "outbox", "--dsn", standby.DSN(), "--once"); code == 0 || !strings.Contains(stderr, "read only") {
+		t.Errorf("with only the standby: exit code %d, %s", code, stderr)
+	}
+	// An import only reads.
+	must(t, n, "import", "postgres", "--dsn", standby.DSN(), "--queue", "mail", "--query", "SELECT 'a' AS unique_key")
+}
+
 // TestOutboxAcrossReleases lets one relay send rows without deleting them, and another repeat them. The relays, the member that
 // they call and its leader are of this version or the last release, and the leader is killed in between.
 func TestOutboxAcrossReleases(t *testing.T) {

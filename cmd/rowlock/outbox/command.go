@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -122,6 +123,9 @@ func (f *relayFlags) newRelay(p *cli.Program) (*outbox.Relay, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// A standby would show the rows, but the relay could never claim them.
+	config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 
 	// The DSN can name a schema, which applies unless --table has its own. A table name is split at
 	// its dots when it is quoted, so the schema must not contain one.
