@@ -61,12 +61,12 @@ func (n *AuditNote) append(b []byte) []byte {
 }
 
 func (n *AuditNote) read(r *reader) {
-	n.Who = r.String()
-	n.From = r.String()
-	n.Action = r.String()
-	n.Target = r.String()
-	n.Reason = r.String()
-	n.Outcome = r.String()
+	n.Who = r.Text()
+	n.From = r.Text()
+	n.Action = r.Text()
+	n.Target = r.Text()
+	n.Reason = r.Text()
+	n.Outcome = r.Text()
 }
 
 // appendScope appends the team and queues, if there are any. In an Audited, either the scope or the
@@ -88,8 +88,8 @@ func (n *AuditNote) readScope(r *reader) {
 	}
 
 	r.Byte()
-	n.Team = Team(r.String())
-	n.Queues = Team(r.String())
+	n.Team = Team(r.Text())
+	n.Queues = Team(r.Text())
 	if n.level() == BaseLevel {
 		r.Fail()
 	}

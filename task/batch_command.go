@@ -107,7 +107,7 @@ func (c *CreateBatch) encode(b []byte) []byte {
 }
 
 func (c *CreateBatch) decode(r *reader) {
-	c.Name = r.String()
+	c.Name = r.Text()
 	c.IdleTimeout = r.Int()
 	for i := range c.Callbacks {
 		if r.Bool() {
@@ -174,7 +174,7 @@ func (o *BatchOwner) append(b []byte) []byte {
 // strings alias the reader's input.
 func readBatchOwner(r *reader) *BatchOwner {
 	o := &BatchOwner{
-		Name:   r.String(),
+		Name:   r.Text(),
 		Queues: r.Names(),
 	}
 	if o.isZero() {

@@ -74,7 +74,7 @@ func (t *batchTable) load(m *Machine, id ID, value []byte) error {
 	version := r.Byte()
 	loaded := &batch{
 		id:      id,
-		name:    strings.Clone(r.String()),
+		name:    strings.Clone(r.Text()),
 		created: r.Int(),
 		closed:  r.Int(),
 		ended:   r.Int(),

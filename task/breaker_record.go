@@ -86,7 +86,7 @@ func (t *breakerTable) load(m *Machine, key, value []byte) error {
 	version := r.Byte()
 	read := breaker{
 		queue:       r.Uint32(),
-		name:        r.String(),
+		name:        r.Text(),
 		failures:    r.ByteMax(breakerThreshold),
 		activeAt:    r.Int(),
 		openedAt:    r.Int(),
@@ -94,7 +94,7 @@ func (t *breakerTable) load(m *Machine, key, value []byte) error {
 		newestNext:  r.Bool(),
 		lastTask:    ID(r.Uint()),
 		lastTook:    r.Int(),
-		lastError:   r.String(),
+		lastError:   r.Text(),
 	}
 	if r.Done() != nil || version != recordVersion {
 		return wire.ErrCorrupt

@@ -72,7 +72,7 @@ func (c *OpenProducer) encode(b []byte) []byte {
 }
 
 func (c *OpenProducer) decode(r *reader) {
-	c.Name = r.String()
+	c.Name = r.Text()
 	c.Owner = r.owner()
 }
 
@@ -95,15 +95,15 @@ func (c *OpenSession) encode(b []byte) []byte {
 }
 
 func (c *OpenSession) decode(r *reader) {
-	c.Worker = r.String()
-	c.Pool = r.String()
+	c.Worker = r.Text()
+	c.Pool = r.Text()
 	c.Queues = make([]QueueWeight, r.Count())
 	for i := range c.Queues {
 		c.Queues[i] = r.queueWeight()
 	}
 	c.Kinds = make([]string, r.Count())
 	for i := range c.Kinds {
-		c.Kinds[i] = r.String()
+		c.Kinds[i] = r.Text()
 	}
 	c.Labels = r.labels()
 
@@ -137,7 +137,7 @@ func appendQueueWeight(b []byte, q *QueueWeight) []byte {
 
 // queueWeight decodes the output of appendQueueWeight.
 func (r *reader) queueWeight() (q QueueWeight) {
-	q.Queue = r.String()
+	q.Queue = r.Text()
 	weight := r.UintMax(maxEncodedWeight)
 	q.Weight = uint16(weight) // without maxRunningFollows
 	if weight >= maxRunningFollows {
@@ -311,7 +311,7 @@ func (c *Progress) decode(r *reader) {
 			ID:      ID(r.Uint()),
 			Token:   r.Uint(),
 			Percent: r.ByteMax(maxPercent),
-			Message: r.String(),
+			Message: r.Text(),
 		}
 	}
 }
@@ -394,7 +394,7 @@ func (c *Move) encode(b []byte) []byte {
 }
 
 func (c *Move) decode(r *reader) {
-	c.Queue = r.String()
+	c.Queue = r.Text()
 	c.IDs = r.ids()
 }
 
@@ -407,7 +407,7 @@ func (c *SetQueue) encode(b []byte) []byte {
 }
 
 func (c *SetQueue) decode(r *reader) {
-	c.Queue = r.String()
+	c.Queue = r.Text()
 	c.Fields = SettingsField(r.Uint32())
 	c.Settings.read(r)
 	r.tail(&c.Settings)
@@ -419,12 +419,12 @@ func (c *SetQueueMode) encode(b []byte) []byte {
 }
 
 func (c *SetQueueMode) decode(r *reader) {
-	c.Queue = r.String()
+	c.Queue = r.Text()
 	c.Mode = QueueMode(r.ByteMax(byte(queueModeCount - 1)))
 }
 
 func (c *PurgeQueue) encode(b []byte) []byte { return wire.AppendBytes(b, c.Queue) }
-func (c *PurgeQueue) decode(r *reader)       { c.Queue = r.String() }
+func (c *PurgeQueue) decode(r *reader)       { c.Queue = r.Text() }
 
 func (*Tick) encode(b []byte) []byte { return b }
 func (*Tick) decode(*reader)         {}
@@ -459,7 +459,7 @@ func (c *Request) encode(b []byte) []byte {
 }
 
 func (c *Request) decode(r *reader) {
-	c.ID = r.String()
+	c.ID = r.Text()
 	c.Command = r.command(opRequest)
 	c.Owner = r.owner()
 	if c.Owner != "" {
@@ -478,7 +478,7 @@ func (c *ResetQuiet) decode(r *reader) {
 }
 
 func (c *DeleteQueue) encode(b []byte) []byte { return wire.AppendBytes(b, c.Queue) }
-func (c *DeleteQueue) decode(r *reader)       { c.Queue = r.String() }
+func (c *DeleteQueue) decode(r *reader)       { c.Queue = r.Text() }
 
 func (c *Replace) encode(b []byte) []byte {
 	b = wire.AppendUint(b, uint64(c.ID))

@@ -105,7 +105,7 @@ func (o *ParentOutcome) append(b []byte) []byte {
 func (o *ParentOutcome) read(r *reader) {
 	o.ID = ID(r.Uint())
 	o.State = State(r.ByteMax(byte(stateCount - 1)))
-	o.Ref = r.String()
+	o.Ref = r.Text()
 	o.Result = r.Bytes()
 	o.Omitted = r.Bool()
 }
@@ -157,7 +157,7 @@ func (t *NewTask) appendGraph(b []byte) []byte {
 
 // readGraph decodes the output of appendGraph.
 func (t *NewTask) readGraph(r *reader) {
-	t.Ref = r.String()
+	t.Ref = r.Text()
 	t.OnParentFailure = ParentFailure(r.ByteMax(byte(parentFailureCount - 1)))
 	t.Edges = r.edges()
 	if n := r.Count(); n > 0 {

@@ -48,7 +48,7 @@ func (t *documentTable) load(key, value []byte) error {
 	version := r.Byte()
 	loaded := &document{Document: Document{
 		Space:     DocumentSpace(r.Byte()),
-		Name:      strings.Clone(r.String()),
+		Name:      strings.Clone(r.Text()),
 		Revision:  r.Uint(),
 		ChangedAt: r.Int(),
 		Body:      bytes.Clone(r.Bytes()),
@@ -102,7 +102,7 @@ func (c *PutDocument) encode(b []byte) []byte {
 
 func (c *PutDocument) decode(r *reader) {
 	c.Space = DocumentSpace(r.Byte())
-	c.Name = r.String()
+	c.Name = r.Text()
 	c.Body = r.Bytes()
 	c.If = r.Uint()
 }
@@ -115,6 +115,6 @@ func (c *DeleteDocument) encode(b []byte) []byte {
 
 func (c *DeleteDocument) decode(r *reader) {
 	c.Space = DocumentSpace(r.Byte())
-	c.Name = r.String()
+	c.Name = r.Text()
 	c.If = r.Uint()
 }

@@ -39,8 +39,8 @@ func (r *reader) labelsInto(labels []Label) []Label {
 	labels = slices.Grow(labels[:0], n)[:n]
 	for i := range labels {
 		labels[i] = Label{
-			Key:   r.String(),
-			Value: r.String(),
+			Key:   r.Text(),
+			Value: r.Text(),
 		}
 	}
 	return labels

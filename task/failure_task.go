@@ -43,8 +43,8 @@ func (h FailureHandler) append(b []byte) []byte {
 
 func (r *reader) failureHandler() FailureHandler {
 	h := FailureHandler{
-		Kind:  r.String(),
-		Queue: r.String(),
+		Kind:  r.Text(),
+		Queue: r.Text(),
 	}
 	if h.Kind == "" {
 		r.Fail()
@@ -72,11 +72,11 @@ func (f *FailedTask) append(b []byte) []byte {
 func (r *reader) failedTask() *FailedTask {
 	return &FailedTask{
 		ID:              ID(r.Uint()),
-		Kind:            r.String(),
-		Queue:           r.String(),
+		Kind:            r.Text(),
+		Queue:           r.Text(),
 		Reason:          Reason(r.ByteMax(byte(ReasonDependency))),
-		Error:           r.String(),
-		WaitingForQueue: r.String(),
+		Error:           r.Text(),
+		WaitingForQueue: r.Text(),
 	}
 }
 

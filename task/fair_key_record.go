@@ -60,7 +60,7 @@ func (m *Machine) readFairKey(b []byte) error {
 	r := newReader(b)
 	version := r.ByteMax(flooredFairKey)
 	queueNumber := r.Uint32()
-	name := r.String()
+	name := r.Text()
 	turn := r.Int()
 	used := r.Uint16()
 	limit := bucket(r.Int())

@@ -406,10 +406,10 @@ func ReadHeadline(b []byte) (headline Headline, err error) {
 	r.Byte() // worker deaths
 	r.Byte() // maximum worker deaths
 	headline.ID = ID(r.Uint())
-	r.Uint()   // queue number
-	r.Uint()   // history sequence
-	r.String() // queue name
-	headline.Kind = r.String()
+	r.Uint() // queue number
+	r.Uint() // history sequence
+	r.Text() // queue name
+	headline.Kind = r.Text()
 
 	if r.Failed() || !headline.State.Finished() {
 		return headline, wire.ErrCorrupt

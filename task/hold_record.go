@@ -61,7 +61,7 @@ func (t HoldTarget) append(b []byte) []byte {
 func (r *reader) holdTarget() HoldTarget {
 	target := HoldTarget{
 		Scope: HoldScope(r.ByteMax(byte(HoldQueue))),
-		Name:  r.String(),
+		Name:  r.Text(),
 	}
 	strayName := target.Scope == HoldQueue && target.Name != ""
 	if target.Scope == 0 || strayName {
@@ -79,11 +79,11 @@ func (c *HoldTasks) encode(b []byte) []byte {
 }
 
 func (c *HoldTasks) decode(r *reader) {
-	c.Queue = r.String()
+	c.Queue = r.Text()
 	c.Target = r.holdTarget()
 	c.For = r.Int()
-	c.Reason = r.String()
-	c.SetBy = r.String()
+	c.Reason = r.Text()
+	c.SetBy = r.Text()
 }
 
 func (c *LiftHold) encode(b []byte) []byte {
@@ -92,7 +92,7 @@ func (c *LiftHold) encode(b []byte) []byte {
 }
 
 func (c *LiftHold) decode(r *reader) {
-	c.Queue = r.String()
+	c.Queue = r.Text()
 	c.Target = r.holdTarget()
 }
 
@@ -111,7 +111,7 @@ func (o *Outcome) readRevoke(r *reader) {
 	revoke, holds := r.Flagged(byte(revokeCount - 1))
 	o.Revoke = RevokeReason(revoke)
 	if holds {
-		o.Hold = &KeyHold{Reason: r.String()}
+		o.Hold = &KeyHold{Reason: r.Text()}
 	}
 }
 
@@ -150,8 +150,8 @@ func (t *holdTable) load(m *Machine, key, value []byte) error {
 	active := ActiveHold{
 		Target: r.holdTarget(),
 		Until:  r.Int(),
-		Reason: r.String(),
-		SetBy:  r.String(),
+		Reason: r.Text(),
+		SetBy:  r.Text(),
 		SetAt:  r.Int(),
 		Task:   ID(r.Uint()),
 	}

@@ -19,6 +19,7 @@ var ErrBadID = errors.New("not a task ID: want 13 characters of Crockford base32
 // the IDs.
 func (id ID) String() string { return protocol.FormatID(uint64(id)) }
 
+// Compare orders IDs by their value, which is the order in which they were assigned.
 func (id ID) Compare(other ID) int { return cmp.Compare(id, other) }
 
 // MarshalText encodes the ID as String does.

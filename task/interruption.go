@@ -63,7 +63,7 @@ func (r *reader) interruptions() []Interruption {
 			StartedAt: r.Int(),
 			EndedAt:   r.Int(),
 			Attempt:   r.Uint16(),
-			Worker:    r.String(),
+			Worker:    r.Text(),
 		}
 	}
 	return list

@@ -45,7 +45,7 @@ func newIterationTable(list []Iteration) (t iterationTable) {
 func (t iterationTable) all() iter.Seq2[string, uint32] {
 	return func(yield func(string, uint32) bool) {
 		for r := newReader(t); r.Len() > 0; {
-			prefix := r.String()
+			prefix := r.Text()
 			number := r.Uint32()
 			if !yield(prefix, number) {
 				return
@@ -57,7 +57,7 @@ func (t iterationTable) all() iter.Seq2[string, uint32] {
 func (t iterationTable) valid() bool {
 	r := newReader(t)
 	for r.Len() > 0 {
-		r.String() // prefix
+		r.Text()   // prefix
 		r.Uint32() // number
 	}
 	return !r.Failed()
@@ -130,7 +130,7 @@ func (t replacedChildren) valid() bool {
 	r := newReader(t)
 	for r.Len() > 0 {
 		r.Fixed64() // digest
-		r.String()  // key prefix
+		r.Text()    // key prefix
 	}
 	return !r.Failed()
 }
@@ -139,7 +139,7 @@ func (t replacedChildren) list() (list []ReplacedChild) {
 	for r := newReader(t); r.Len() > 0; {
 		list = append(list, ReplacedChild{
 			Digest:    r.Fixed64(),
-			KeyPrefix: strings.Clone(r.String()),
+			KeyPrefix: strings.Clone(r.Text()),
 		})
 	}
 	return list
@@ -181,7 +181,7 @@ func (st *stepState) inheritanceOfChild(name string) *Inheritance {
 	digest := st.childDigest(name)
 	for r := newReader(st.replaced); r.Len() > 0; {
 		stored := r.Fixed64()
-		prefix := r.String()
+		prefix := r.Text()
 		if stored == digest {
 			return &Inheritance{KeyPrefix: strings.Clone(prefix)}
 		}

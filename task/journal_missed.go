@@ -98,7 +98,7 @@ func newNameList(names []string) (list nameList) {
 func (l nameList) decode() (names []string, ok bool) {
 	r := newReader(l)
 	for r.Len() > 0 {
-		names = append(names, strings.Clone(r.String()))
+		names = append(names, strings.Clone(r.Text()))
 	}
 	return names, !r.Failed()
 }

@@ -135,7 +135,7 @@ func (st *stepState) append(b []byte) []byte {
 
 func (r *reader) stepState() stepState {
 	steps := stepState{
-		keyPrefix:          r.String(),
+		keyPrefix:          r.Text(),
 		iterations:         r.Bytes(),
 		replaced:           r.Bytes(),
 		digests:            r.Bytes(),
@@ -299,7 +299,7 @@ func (in *Inheritance) append(b []byte) []byte {
 }
 
 func (in *Inheritance) read(r *reader) {
-	in.KeyPrefix = r.String()
+	in.KeyPrefix = r.Text()
 	iterations := iterationTable(r.Bytes())
 	digests := digestList(r.Bytes())
 	replaced := replacedChildren(r.Bytes())

@@ -39,10 +39,10 @@ func (c *SetKeyLimits) encode(b []byte) []byte {
 }
 
 func (c *SetKeyLimits) decode(r *reader) {
-	c.Queue = r.String()
+	c.Queue = r.Text()
 	for n := r.Count(); n > 0 && !r.Failed(); n-- {
 		c.Keys = append(c.Keys, KeyChange{
-			Key:           r.String(),
+			Key:           r.Text(),
 			SetMaxRunning: r.Bool(),
 			SetRate:       r.Bool(),
 			Limits:        r.keyLimits(),

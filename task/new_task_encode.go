@@ -190,8 +190,8 @@ func (t *NewTask) append(b []byte) []byte {
 // payload and the strings alias the reader's input.
 func (t *NewTask) read(r *reader) {
 	present := r.UintMax(presenceEnd - 1)
-	t.Queue = r.String()
-	t.Kind = r.String()
+	t.Queue = r.Text()
+	t.Kind = r.Text()
 	t.Payload = r.Bytes()
 	t.Priority = r.ByteMax(priorities - 1)
 
@@ -208,7 +208,7 @@ func (t *NewTask) read(r *reader) {
 		t.TTL = r.Int()
 	}
 	if present&hasUnique != 0 {
-		t.UniqueKey = r.String()
+		t.UniqueKey = r.Text()
 		t.UniqueMode = UniqueMode(r.ByteMax(byte(uniqueModeCount - 1)))
 		t.UniqueWindow = r.Int()
 		if t.UniqueMode == UniqueDebounce {
@@ -216,13 +216,13 @@ func (t *NewTask) read(r *reader) {
 		}
 	}
 	if present&hasFairKey != 0 {
-		t.FairKey = r.String()
+		t.FairKey = r.Text()
 	}
 	if present&hasLabels != 0 {
 		t.Labels = r.labels()
 	}
 	if present&hasTrace != 0 {
-		t.TraceContext = r.String()
+		t.TraceContext = r.Text()
 	}
 	if present&hasBackoff != 0 {
 		t.Backoff = r.backoff()
@@ -235,8 +235,8 @@ func (t *NewTask) read(r *reader) {
 		t.RetryOf = ID(r.Uint())
 	}
 	if present&hasDispatch != 0 {
-		t.SingletonKey = r.String()
-		t.StickyKey = r.String()
+		t.SingletonKey = r.Text()
+		t.StickyKey = r.Text()
 		t.Require = r.labels()
 	}
 	if present&hasGraph != 0 {

@@ -50,7 +50,7 @@ func (r *reader) entries() (entries []JournalEntry) {
 		entries = append(entries, JournalEntry{
 			Kind:       EntryKind(r.ByteMax(byte(entryKindCount - 1))),
 			State:      EntryState(r.ByteMax(byte(entryStateCount - 1))),
-			Name:       r.String(),
+			Name:       r.Text(),
 			Value:      r.Bytes(),
 			Omitted:    r.Bool(),
 			StartedAt:  r.Int(),
@@ -133,7 +133,7 @@ func (t *NewTask) readStepRules(r *reader) {
 		lengthAndAttempt := r.Uint()
 		e.DetailLen = uint32(lengthAndAttempt)
 		e.Attempt = uint32(lengthAndAttempt >> 32)
-		e.Mailbox = r.String()
+		e.Mailbox = r.Text()
 		e.Candidates = r.Numbers()
 		e.Digest = r.Uint()
 		r.Flags(

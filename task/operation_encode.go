@@ -26,14 +26,14 @@ func (p *OperationPlan) append(b []byte) []byte {
 // read decodes the output of append. OperationPlan.check validates the result.
 func (p *OperationPlan) read(r *reader) {
 	p.Action = OperationAction(r.ByteMax(byte(operationActionCount - 1)))
-	p.Queue = r.String()
-	p.Kind = r.String()
+	p.Queue = r.Text()
+	p.Kind = r.Text()
 	p.States = make([]State, r.UintMax(uint64(stateCount)))
 	for i := range p.States {
 		p.States[i] = State(r.ByteMax(byte(stateCount - 1)))
 	}
-	p.Filter = r.String()
-	p.Name = r.String()
+	p.Filter = r.Text()
+	p.Name = r.Text()
 	p.Expected = r.Uint()
 	p.Rate = r.Uint32()
 	p.CanaryWait = r.Int()
@@ -113,5 +113,5 @@ func (c *AbortOperation) encode(b []byte) []byte {
 
 func (c *AbortOperation) decode(r *reader) {
 	c.ID = ID(r.Uint())
-	c.Why = r.String()
+	c.Why = r.Text()
 }

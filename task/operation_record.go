@@ -139,7 +139,7 @@ func readOperation(id ID, b []byte) (*operation, error) {
 		})
 	}
 
-	op.Why = strings.Clone(r.String())
+	op.Why = strings.Clone(r.Text())
 	op.StartedAt = r.Int()
 	op.UpdatedAt = r.Int()
 	op.EndedAt = r.Int()

@@ -359,7 +359,7 @@ func (s *QueueSettings) readTag(tag byte, r *reader) {
 		s.FairWeights = make([]KeyWeight, r.Count())
 		for i := range s.FairWeights {
 			s.FairWeights[i] = KeyWeight{
-				Key:    r.String(),
+				Key:    r.Text(),
 				Weight: r.Uint16(),
 			}
 		}
@@ -372,7 +372,7 @@ func (s *QueueSettings) readTag(tag byte, r *reader) {
 	case tagMaxBytes:
 		s.MaxBytes = r.Uint()
 	case tagDeadLetterQueue:
-		s.DeadLetterQueue = r.String()
+		s.DeadLetterQueue = r.Text()
 	case tagDeadLetterRetention:
 		s.DeadLetterRetention = r.Int()
 		if s.DeadLetterRetention <= 0 {

@@ -120,7 +120,7 @@ func (m *Machine) readMetaTags(r *reader) {
 			m.journals.readAbandoned(r)
 		case tagSuspension:
 			since := r.Int()
-			why := r.String()
+			why := r.Text()
 			if since <= 0 {
 				r.Fail()
 				return

@@ -292,7 +292,7 @@ func (t *scheduleTable) loadDefinition(m *Machine, id ID, value []byte) error {
 
 	// The schedule outlives value, so it needs copies of its strings and template.
 	loaded := &schedule{id: id}
-	loaded.name = strings.Clone(r.String())
+	loaded.name = strings.Clone(r.Text())
 	loaded.revision = r.Uint()
 	isGroup := readTerms(&r, &loaded.spec, &loaded.policy)
 	loaded.spec.Expression = strings.Clone(loaded.spec.Expression)

@@ -197,18 +197,18 @@ func readLostSession(b []byte) (s LostSession, err error) {
 		return s, wire.ErrCorrupt
 	}
 	s.ID = r.Uint()
-	s.Worker = r.String()
-	s.Pool = r.String()
+	s.Worker = r.Text()
+	s.Pool = r.Text()
 
 	for range r.Count() {
 		s.Queues = append(s.Queues, QueueWeight{
-			Queue:      r.String(),
+			Queue:      r.Text(),
 			Weight:     r.Uint16(),
 			MaxRunning: r.Uint16(),
 		})
 	}
 	for range r.Count() {
-		s.Kinds = append(s.Kinds, r.String())
+		s.Kinds = append(s.Kinds, r.Text())
 	}
 	s.Labels = r.labels()
 

@@ -193,13 +193,13 @@ func (m *Machine) eachLabel(rec *record, fn func(l Label) bool) {
 		case coldGiveUp:
 			r.giveUp()
 		case coldUnique:
-			r.String()
+			r.Text()
 			r.Int()
 		case coldFairKey:
-			r.String()
+			r.Text()
 		case coldLabels:
 			for range r.Count() {
-				label := Label{Key: r.String(), Value: r.String()}
+				label := Label{Key: r.Text(), Value: r.Text()}
 				if !fn(label) {
 					return
 				}

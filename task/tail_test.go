@@ -31,7 +31,7 @@ func (c *extended) readTag(tag byte, r *reader) {
 	case 1:
 		c.number = r.Uint()
 	case 2:
-		c.text = r.String()
+		c.text = r.Text()
 	default:
 		r.Fail()
 	}

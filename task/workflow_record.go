@@ -69,7 +69,7 @@ func (t *workflowTable) load(m *Machine, id ID, b []byte) error {
 	version := r.Byte()
 	w := &workflow{
 		id:      id,
-		name:    strings.Clone(r.String()),
+		name:    strings.Clone(r.Text()),
 		members: uint32(r.UintMax(MaxGraphTasks)),
 		created: r.Int(),
 		ended:   r.Int(),

@@ -18,7 +18,7 @@ func addedBy(l *pb.LeasedTask) *pb.BatchMember {
 }
 
 // refusalOf sends a request, and returns the reason for which it or its last task was refused, or "".
-func refusalOf(m *rpctest.Member, ctx context.Context, req *pb.EnqueueRequest) string {
+func refusalOf(ctx context.Context, m *rpctest.Member, req *pb.EnqueueRequest) string {
 	out, err := m.Tasks.Enqueue(ctx, req)
 	if err != nil {
 		return rpctest.ReasonOf(err)
@@ -27,7 +27,7 @@ func refusalOf(m *rpctest.Member, ctx context.Context, req *pb.EnqueueRequest) s
 }
 
 func addFollowUp(m *rpctest.Member, l *pb.LeasedTask, queue string, size int) (refusal string) {
-	return refusalOf(m, m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue, Payload: make([]byte, size), AddedBy: addedBy(l)}}})
+	return refusalOf(m.Ctx(), m, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue, Payload: make([]byte, size), AddedBy: addedBy(l)}}})
 }
 
 // TestChainDrainsAFullQuota gives each task one attempt. The follow-ups are so large that some must wait for the second stage.
@@ -104,7 +104,7 @@ func TestOnlyTheCallersLiveLeaseMakesAFollowUp(t *testing.T) {
 			{"a producer of all queues", caller("p", &pb.Grant{Role: "producer"}), own, "quota_exceeded"},
 		} {
 			enqueue := func(batch string) string {
-				return refusalOf(follower, c.caller, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "a.in", BatchId: batch, AddedBy: c.lease}}})
+				return refusalOf(c.caller, follower, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "a.in", BatchId: batch, AddedBy: c.lease}}})
 			}
 			_, graph := pb.NewWorkflowServiceClient(follower.Conn).EnqueueGraph(c.caller, &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
 				{Queue: "a.in", Ref: "child", Dependencies: []*pb.Dependency{{Ref: "parent"}}, AddedBy: c.lease},
@@ -196,7 +196,7 @@ func TestFollowUpsThatShareARequest(t *testing.T) {
 			{Queue: "a.next", Payload: []byte("from a producer")},
 		}}
 		for _, want := range []string{"quota_exceeded", "quota_exceeded", "rate_limited"} { // the pace begins with the second request
-			if got := refusalOf(m, m.Ctx(), shared); got != want {
+			if got := refusalOf(m.Ctx(), m, shared); got != want {
 				t.Fatalf("got the reason %q, want %q", got, want)
 			}
 		}

@@ -8,7 +8,7 @@ import (
 // sortedChunk is the most items in a chunk of a sorted set. It bounds the items that a change moves.
 const sortedChunk = 256
 
-// comparer is the constraint on the items of a sorted set. Compare orders an item's key against
+// Comparer is the constraint on the items of a sorted set. Compare orders an item's key against
 // another key.
 type Comparer[K any] interface{ Compare(key K) int }
 

@@ -165,8 +165,8 @@ func (r *Reader) Bytes() []byte {
 	return v
 }
 
-// String is Bytes for a string.
-func (r *Reader) String() string {
+// Text is Bytes for a string.
+func (r *Reader) Text() string {
 	v := r.Bytes()
 	return unsafe.String(unsafe.SliceData(v), len(v))
 }
@@ -207,7 +207,7 @@ func AppendNames(b []byte, names []string) []byte {
 // Names decodes the output of AppendNames.
 func (r *Reader) Names() (names []string) {
 	for range r.Count() {
-		names = append(names, r.String())
+		names = append(names, r.Text())
 	}
 	return names
 }

@@ -55,7 +55,7 @@ func readSample(b []byte) (s sample, err error) {
 	r := NewReader(b)
 	s.Uint = r.Uint()
 	s.Int = r.Int()
-	s.Text = r.String()
+	s.Text = r.Text()
 	s.Bool = r.Bool()
 	s.Names = r.Names()
 	s.Small, s.Flag = r.Flagged(127)
