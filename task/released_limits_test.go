@@ -142,6 +142,27 @@ func TestLevel14LimitsAreFrozen(t *testing.T) {
 	})
 }
 
+// TestLifetimesAreFrozen pins how long Apply keeps records, and the lengths of the texts that it stores.
+func TestLifetimesAreFrozen(t *testing.T) {
+	const hour = 3600 * second
+	checkFrozen(t, frozenLimits{
+		"audit records":      {auditRetention, 400 * 24 * hour},
+		"finished batches":   {BatchTTL, 24 * hour},
+		"finished workflows": {workflowRetention, 24 * hour},
+		"idle producers":     {ProducerTTL, hour},
+		"refused callbacks":  {CallbackTTL, 7 * 24 * hour},
+		"request IDs":        {requestTTL, 24 * hour},
+
+		"audit queues":  {MaxAuditQueues, 4 << 10},
+		"audit reason":  {maxAuditReason, 1 << 10},
+		"audit text":    {maxAuditText, 256},
+		"document name": {maxDocumentName, 256},
+		"progress text": {maxProgressText, 1 << 10},
+		"schedule name": {maxScheduleName, 128},
+		"schedule text": {maxScheduleText, 1 << 10},
+	})
+}
+
 // frozenLimits holds the current and the released value of each limit.
 type frozenLimits map[string]struct{ got, want int64 }
 

@@ -69,8 +69,8 @@ func (t *typed) reachedQueries() (broken []string) {
 	found := newCallGraph(t).reach(t.entryPoints(), t.isQuery)
 	for object := range found {
 		if t.isQuery(object) {
-			broken = append(broken, fmt.Sprintf("%s: a rule uses a query or a check; move the logic to a file of rules: %s",
-				t.set.Position(object.Pos()), found.pathTo(object)))
+			broken = append(broken, fmt.Sprintf("%s: a rule uses a query or a check; move the logic from %s to a file of rules: %s",
+				t.set.Position(found[object].Pos()), t.fileAt(object.Pos()), found.pathTo(object)))
 		}
 	}
 	return broken
@@ -142,7 +142,7 @@ func (t *typed) foreignFields(subjects map[string][]string) (broken []string) {
 		owner, isOwned := owners[object]
 		file := t.fileAt(name.Pos())
 		if isOwned && file != owner.subject+".go" && !strings.HasPrefix(file, owner.subject+"_") {
-			broken = append(broken, fmt.Sprintf("%s: %s.%s is private to the files %s*.go; add a method there",
+			broken = append(broken, fmt.Sprintf("%s: %s.%s is private to the files %s*.go; add a method to one of their files of rules",
 				t.set.Position(name.Pos()), owner.typeName, name.Name, owner.subject))
 		}
 	}

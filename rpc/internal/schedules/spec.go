@@ -25,6 +25,8 @@ func checkSchedule(req interface {
 	return message.CheckRequestID(req.GetRequestId())
 }
 
+// checkScheduleName also checks the requests for existing schedules, so a stricter limit belongs in
+// PutSchedule.
 func checkScheduleName(name string) error {
 	if name == "" {
 		return fault.Invalid("name is required: the schedule's name")
