@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import concurrent.futures
 import inspect
 import logging
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncContextDecorator, ContextDecorator
 from contextvars import Context
 from typing import Any
@@ -45,7 +45,7 @@ def prepare_templates(schedule: str, tasks: Sequence[NewTask]) -> list[NewTask]:
     The hooks run in an empty context and in a new thread, so that they see neither context variables nor thread-local ones.
     """
     if before:
-        with ThreadPoolExecutor(1, "rowlock-hooks") as thread:
+        with concurrent.futures.ThreadPoolExecutor(1, "rowlock-hooks") as thread:  # an exit handler could not import this name
             tasks = thread.submit(Context().run, _apply_those_that_work, schedule, tasks).result()
     return [task.with_options({"trace_context": None}) for task in tasks]
 

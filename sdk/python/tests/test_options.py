@@ -148,7 +148,10 @@ class Spellings(unittest.TestCase):
                     got = send()
                     self.assertEqual(b64decode(got.pop("payload")), b'{"order":7}')
                     self.assertCountEqual(got.pop("dependencies", []), parents)
-                    self.assertEqual(got, want | {"graph": {"ref": "x"}, "batch": {"batch_id": "D"}}.get(name, {}))
+                    expected = want | {"graph": {"ref": "x"}, "batch": {"batch_id": "D"}}.get(name, {})
+                    if name in ("schedule", "scheduled batch"):  # a tick belongs to no trace
+                        expected.pop("trace_context", None)
+                    self.assertEqual(got, expected)
 
     def test_the_run_time_of_a_call_replaces_the_default(self):
         client = Client(caller=Recorder())
