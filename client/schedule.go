@@ -225,15 +225,13 @@ func (t ScheduleTick) MarshalJSON() ([]byte, error) {
 // Schedules manages schedules. A schedule enqueues its task once per tick, even across leader
 // changes.
 type Schedules struct {
-	service    rowlockv1.ScheduleServiceClient
-	logger     *slog.Logger
-	middleware []Middleware
+	service rowlockv1.ScheduleServiceClient
+	logger  *slog.Logger
+	config  *Config
 }
 
 // Schedules returns the schedule API.
-func (c *Client) Schedules() Schedules {
-	return Schedules{c.schedules, c.warnings, c.config.Middleware}
-}
+func (c *Client) Schedules() Schedules { return Schedules{c.schedules, c.warnings, &c.config} }
 
 // Put creates or replaces a schedule. A paused schedule stays paused. The expression is a cron
 // expression with five or six fields, @hourly, @daily, @weekly, @monthly, @yearly, or an interval

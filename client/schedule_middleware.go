@@ -19,10 +19,10 @@ const endedByFailures = "max_failures"
 func (s Schedules) withMiddleware(
 	ctx context.Context, plain *rowlockv1.PutScheduleRequest, given []NewTask,
 ) (*rowlockv1.PutScheduleRequest, error) {
-	if len(s.middleware) == 0 {
+	if len(s.config.Middleware) == 0 {
 		return plain, nil
 	}
-	changed, failures := outsideRequests(ctx, s.middleware, given)
+	changed, failures := outsideRequests(ctx, s.config.Middleware, given)
 	if !plain.GetDryRun() {
 		for _, failure := range failures {
 			s.warn(ctx, plain.GetName(), "a middleware is left out, because it fails outside a request: "+failure.Error())

@@ -8,7 +8,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-type withDefaults struct{ defaults []Option }
+type withDefaults struct {
+	defaults []Option `json:"-"`
+}
 
 func (withDefaults) Kind() string               { return "remind" }
 func (w withDefaults) EnqueueOptions() []Option { return w.defaults }
