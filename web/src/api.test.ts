@@ -11,6 +11,12 @@ test("parameters go into the path, then the query or the body", () => {
   });
 });
 
+test.each(["operations", "operations:count"])("a request to %s has no empty criterion", (route) => {
+  const selection = { queue: "", kind: "send", states: [], where: "", keep_dependencies: true };
+  const { body } = buildRequest("post", route, { action: "retry", selection });
+  expect(body).toEqual({ action: "retry", selection: { kind: "send", keep_dependencies: true } });
+});
+
 test.each([
   [502, "<html>Bad Gateway</html>"],
   [200, "<html>Sign in to the proxy</html>"],

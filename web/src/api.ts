@@ -44,6 +44,9 @@ export function search(query: Query): string {
   return text && `?${text}`;
 }
 
+/** A bulk operation refuses an empty criterion, which could be a variable that was never set. In the dashboard, it means any. */
+const withoutEmpty = (selection: object) => Object.fromEntries(Object.entries(selection).filter(([, value]) => value?.length !== 0));
+
 export function buildRequest(method: Method, route: string, params: unknown): ApiRequest {
   const rest = { ...(params as Query) };
   const path = route.replace(/\{(\w+)\}/g, (_, name: string) => {
@@ -52,7 +55,8 @@ export function buildRequest(method: Method, route: string, params: unknown): Ap
     return encodeURIComponent(value);
   });
   const request = { method: method.toUpperCase(), url: `v1/${path}` };
-  return method === "get" || method === "delete" ? { ...request, url: request.url + search(rest) } : { ...request, body: rest };
+  if (method === "get" || method === "delete") return { ...request, url: request.url + search(rest) };
+  return { ...request, body: typeof rest.selection === "object" ? { ...rest, selection: withoutEmpty(rest.selection) } : rest };
 }
 
 const caller =
