@@ -33,6 +33,9 @@ const observes = (g: Grant) => g.role !== "worker" && g.role !== "enqueuer";
 /** Whether the user may administer the whole cluster. */
 export const isAdmin = () => may("ListTokens", "*");
 
+/** Whether these grants make their holder such an admin. */
+export const makesAdmin = (grants: Grant[]) => grants.some((g) => allows(g, "ListTokens") && coversAll(g));
+
 /** Whether the user may see only some queues. */
 export const isScoped = () => Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some(coversAll));
 

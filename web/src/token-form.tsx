@@ -2,6 +2,7 @@
 
 import { Plus, X } from "lucide";
 import { useState } from "preact/hooks";
+import { makesAdmin } from "./access";
 import { post, put } from "./api";
 import { Failure, toFailure } from "./http";
 import { findInList } from "./listing";
@@ -9,7 +10,7 @@ import { readName } from "./name";
 import type { Grant, Token } from "./schema";
 import { session } from "./session";
 import { confirmSecret, useNewToken } from "./token-notice";
-import { Button } from "./ui/basics";
+import { Button, Warning } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
 import { listProblem, namesIn, useDraft } from "./ui/draft";
 import { inUse, useEdit } from "./ui/edit";
@@ -23,7 +24,7 @@ interface Named {
 
 export const newToken = () => show((close) => <Create close={close} />);
 export const rotateToken = (of: Token) => show((close) => <Rotate of={of} close={close} />);
-export const changeGrants = (of: Named) => show((close) => <Change of={of} close={close} />);
+export const changeGrants = (of: Named, own: boolean) => show((close) => <Change of={of} own={own} close={close} />);
 
 const day = 86400;
 const lives = { [30 * day]: "30 days", [90 * day]: "90 days", [365 * day]: "1 year", never: "Never" };
@@ -86,7 +87,7 @@ function Rotate({ of: t, close }: { of: Token; close: () => void }) {
 
 const findToken = (name: string) => findInList("tokens", (page) => page.tokens.find((t) => t.name === name));
 
-function Change({ of: t, close }: { of: Named; close: () => void }) {
+function Change({ of: t, own, close }: { of: Named; own: boolean; close: () => void }) {
   // All grants are one setting, because merging them could restore access that another admin has just removed.
   const { values, set, changes, merge } = useEdit(t, {
     what: "token",
@@ -98,9 +99,18 @@ function Change({ of: t, close }: { of: Named; close: () => void }) {
     await merge();
     if (changes.Grants) await put("tokens/{name}/grants", { name: t.name, grants: changes.Grants });
   };
+  const locksOut = own && !makesAdmin(values.grants.map(granted));
   return (
-    <Form title={`Grants of ${t.name}`} action="Save" close={close} run={save} done="Saved">
+    <Form
+      title={`Grants of ${t.name}`}
+      action={locksOut ? "Give up admin access" : "Save"}
+      danger={locksOut}
+      close={close}
+      run={save}
+      done="Saved"
+    >
       <Grants of={values.grants} change={(grants) => set("grants", grants)} />
+      {locksOut && <Warning>You are signed in with this token. Without the admin role on all queues, you cannot undo this change.</Warning>}
     </Form>
   );
 }

@@ -3,12 +3,14 @@
 import { Play } from "lucide";
 import { get } from "../api";
 import { num } from "../format";
+import { toFailure } from "../http";
 import { nameText, readName } from "../name";
+import { useGet, usePoll } from "../query";
 import { changeQueue } from "../queue/change";
 import { href } from "../route";
-import type { Breaker, Hold, HoldTarget } from "../schema";
+import type { Breaker, Hold, HoldTarget, ListKeysResponse } from "../schema";
 import { ActionButton } from "../ui/action";
-import { Tag, When } from "../ui/basics";
+import { Tag, Warning, When } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
 import { optionalNumber, useDraft } from "../ui/draft";
 import { NumberField, SelectField, TextField } from "../ui/field";
@@ -33,13 +35,30 @@ async function matchesNothing(queue: string, { fair_key, kind }: HoldTarget): Pr
   return tasks.length === 0 && !next_cursor;
 }
 
+/** Returns the hold that is in force on a target, or null. */
+async function findHold(name: string, { fair_key, kind }: HoldTarget, signal?: AbortSignal): Promise<Hold | null> {
+  // A query cannot name the empty key, which is the first of the held keys.
+  const params = fair_key ? { name, fair_key } : { name, only: "held", limit: 1 };
+  const page = await get("queues/{name}/keys", params, signal).catch((e) => (toFailure(e).status === 404 ? null : Promise.reject(e)));
+  const holds = page ? holdsOf(page) : [];
+  return holds.find(({ target }) => target.fair_key === fair_key && target.kind === kind) ?? null;
+}
+
+const holdsOf = ({ holds, keys }: ListKeysResponse) => [...holds, ...keys.flatMap((k) => k.hold ?? [])];
+
+/** A longer hold replaces the reason too. That of a handler is not copied, because viewers may read only an operator's. */
+const reasonToKeep = (hold: Hold | null) => (hold && !hold.task_id ? hold.reason : "");
+
 function HoldForm({ queue, target, close }: { queue: string; target: HoldTarget | undefined; close: () => void }) {
   const { values, bind } = useDraft({ scope: "fair_key", name: "", minutes: "", reason: "" });
   const isNamed = values.scope !== "whole_queue";
   const chosen = target ?? (isNamed ? { [values.scope]: readName(values.name) } : { whole_queue: true });
+  const isChosen = target || !isNamed || values.name;
+  const existing = usePoll(isChosen ? ["hold", queue, chosen] : null, (signal) => findHold(queue, chosen, signal)).data;
   const run = async (request_id: string) => {
+    const reason = values.reason.trim() || reasonToKeep(await findHold(queue, chosen));
     const for_seconds = optionalNumber(values.minutes, 60);
-    await changeQueue("queues/{name}:hold", { name: queue, target: chosen, for_seconds, reason: values.reason, request_id });
+    await changeQueue("queues/{name}:hold", { name: queue, target: chosen, for_seconds, reason, request_id });
     const idle = await matchesNothing(queue, chosen).catch(() => false);
     note(`Holding ${targetText(chosen)}${idle ? ", but no pending or running task has it." : ""}`, idle);
   };
@@ -66,7 +85,19 @@ function HoldForm({ queue, target, close }: { queue: string; target: HoldTarget 
         fractions
         {...bind("minutes")}
       />
-      <TextField label="Reason" name="reason" {...bind("reason")} />
+      <TextField
+        label="Reason"
+        name="reason"
+        hint={
+          existing?.reason && (reasonToKeep(existing) ? "Leave empty to keep the current reason." : "This replaces the handler's reason.")
+        }
+        {...bind("reason")}
+      />
+      {existing && (
+        <div class="existing-hold">
+          <HoldFacts of={existing} />
+        </div>
+      )}
       <p class="faint">Held tasks keep their order, and running tasks continue. A hold never shortens an earlier one.</p>
     </Form>
   );
@@ -91,6 +122,18 @@ export function LiftButton({ queue, of: { target, hold, breaker } }: { queue: st
       {breaker ? `Lift ${ended}` : "Lift"}
     </ActionButton>
   );
+}
+
+const namedHolds = 5;
+
+/** Names the holds that end with a queue. */
+export function HoldsWarning({ queue }: { queue: string }) {
+  const { data } = useGet("queues/{name}/keys", { name: queue, only: "held", limit: namedHolds });
+  const holds = data ? holdsOf(data) : [];
+  if (holds.length === 0) return null;
+  const names = holds.slice(0, namedHolds).map((h) => targetText(h.target) + (h.reason && ` (${h.reason})`));
+  const more = holds.length > namedHolds || data?.next_cursor ? ", and others" : "";
+  return <Warning>These holds end, so their next tasks will run: {names.join(", ") + more}.</Warning>;
 }
 
 /** When a hold ends, who set it and why. */

@@ -126,7 +126,7 @@ function Row({ of: t, own }: { of: Token; own: boolean }) {
         ))}
       </td>
       <td class="n">
-        <Button small icon={Pencil} aria-label={`Edit the grants of ${t.name}`} title="Edit grants" onClick={() => changeGrants(t)} />{" "}
+        <Button small icon={Pencil} aria-label={`Edit the grants of ${t.name}`} title="Edit grants" onClick={() => changeGrants(t, own)} />{" "}
         {!t.subject && !t.group && (
           <Button small icon={RotateCw} aria-label={`Rotate ${t.name}`} title="Rotate" onClick={() => rotateToken(t)} />
         )}{" "}
