@@ -25,6 +25,8 @@ interface Change {
   what: string;
   /** Identifies the tasks further, below the title. */
   about?: ComponentChildren;
+  /** Whether `about` is still incomplete, so that the change cannot be confirmed yet. */
+  waiting?: boolean;
 }
 
 export const verbs = { retry: "Retry", cancel: "Cancel", delete: "Delete" };
@@ -37,7 +39,7 @@ const clip = (name: string) => name.slice(0, new TextEncoder().encodeInto(name, 
 
 export const operate = (change: Change) => show((close) => <Operate {...change} close={close} />);
 
-function Operate({ action, selection, what, about, close }: Change & { close: () => void }) {
+export function Operate({ action, selection, what, about, waiting, close }: Change & { close: () => void }) {
   const { values, bind } = useDraft({ rate: "" });
   const [canary, setCanary] = useState(true);
   const who = useGet("whoami", {}, { every: 60_000 }).data;
@@ -65,7 +67,7 @@ function Operate({ action, selection, what, about, close }: Change & { close: ()
       title={`${verbs[action]} ${what}`}
       action={blocked ? verbs[action] : `${verbs[action]} ${amount}`}
       danger={action !== "retry"}
-      blocked={blocked}
+      blocked={blocked || waiting}
       close={close}
       run={run}
     >

@@ -13,6 +13,18 @@ import { secondsTaken } from "./task/took";
 
 export const searchPage = (params: SearchParams, signal?: AbortSignal) => get("tasks:search", params, signal);
 
+/** Yields the pages of a search, until it ends or has found `most` tasks. */
+export async function* searchAll(params: SearchParams, signal: AbortSignal, most = Infinity): AsyncGenerator<Task[]> {
+  const seen = new Set<string>(); // a task that changes state during the search can occur twice
+  let cursor = "";
+  do {
+    const page = await searchPage({ ...params, limit: Math.min(most, 1000), cursor }, signal);
+    for (const t of page.tasks) seen.add(t.id);
+    yield page.tasks;
+    cursor = page.next_cursor;
+  } while (cursor && seen.size < most);
+}
+
 /** Appends a page to a list. A task that changed state during the search can occur twice; its later version wins. */
 export function append(list: SearchTasksResponse, page: SearchTasksResponse): SearchTasksResponse {
   const tasks = new Map([...list.tasks, ...page.tasks].map((t) => [t.id, t]));

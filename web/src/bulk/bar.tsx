@@ -1,12 +1,13 @@
 import { Ban, CalendarClock, Download, FolderInput, type IconNode, Pencil, RotateCcw, Trash2, X } from "lucide";
-import { useState } from "preact/hooks";
 import { type Method, may } from "../access";
+import { useCounted } from "../counted";
 import { type Filter, finished, searchParams, selection } from "../filter";
-import { plural } from "../format";
+import { num, plural } from "../format";
 import { operate } from "../operate";
-import type { Task, TaskState } from "../schema";
+import type { Selection, TaskState } from "../schema";
 import type { Range } from "../time-range";
 import { Button } from "../ui/basics";
+import { Choice } from "./choice";
 import { editTasks } from "./edit";
 import { exportTasks } from "./export";
 import { moveTasks } from "./move";
@@ -18,17 +19,33 @@ import "./bar.css";
 interface Props {
   filter: Filter;
   range: Range;
-  tasks: Task[];
-  clear: () => void;
+  choice: Choice;
+  choose: (choice: Choice) => void;
   changed: () => void;
 }
 
-/** The actions for the selected tasks, or for all tasks that match the filter. */
-export function BulkBar({ filter, range, tasks, clear, changed }: Props) {
-  const [all, setAll] = useState(false);
-  const target: Target = all ? { search: searchParams(filter, range), changed } : { tasks, changed };
-  const applies = (states: TaskState[]) =>
-    all ? !filter.state || states.includes(filter.state) : tasks.some((t) => states.includes(t.state));
+/** Counts the tasks of a selection. The API counts live and finished tasks separately. */
+function useMatches({ states: [state] = [], ...rest }: Selection, needed: boolean): string {
+  const parts = [
+    useCounted("cancel", needed && !finished(state ?? "") ? { ...rest, states: state && [state] } : null, 5000),
+    useCounted(
+      "delete",
+      needed && (!state || finished(state)) ? { ...rest, states: state ? [state] : ["completed", "cancelled"] } : null,
+      5000,
+    ),
+  ];
+  if (parts.some((p) => p.loading || p.error)) return parts.some((p) => p.error) ? "Not counted" : "Counting…";
+  const tasks = plural(num(parts[0]?.data?.matched) + num(parts[1]?.data?.matched), "task");
+  return parts.some((p) => p.data?.complete === false) ? `At least ${tasks}` : tasks;
+}
+
+/** The actions for the chosen tasks. */
+export function BulkBar({ filter, range, choice, choose, changed }: Props) {
+  const { all, tasks } = choice;
+  const target: Target = { search: searchParams(choice.narrow(filter), range), tasks, changed };
+  const matching = selection(choice.narrow(filter), range);
+  const matches = useMatches(matching, all);
+  const applies = (states: TaskState[]) => tasks?.some((t) => states.includes(t.state)) ?? (!filter.state || states.includes(filter.state));
   const button = (name: string, icon: IconNode, needs: Method, states: TaskState[], run: () => void) =>
     applies(states) && (
       <Button needs={needs} queue={filter.queue} small icon={icon} onClick={run}>
@@ -38,15 +55,15 @@ export function BulkBar({ filter, range, tasks, clear, changed }: Props) {
   const action = (name: ActionName, icon: IconNode) => {
     const { verb, states, needs } = actions[name];
     if (!all) return button(verb, icon, needs, states, () => changeSelected(name, target));
-    const run = () => operate({ action: name, selection: selection(filter, range), what: "all matching tasks" });
+    const run = () => operate({ action: name, selection: matching, what: "the selected tasks" });
     const covered = states.filter((s) => name === "delete" || !finished(s));
     return may("StartOperation", filter.queue || "*") && button(verb, icon, "StartOperation", covered, run);
   };
   return (
     <div class="bulk" role="toolbar" aria-label="Selected tasks">
-      <b>{plural(tasks.length, "task")}</b>
+      <b>{tasks ? plural(tasks.length, "task") : matches}</b>
       <label>
-        <input type="checkbox" checked={all} onChange={(e) => setAll(e.currentTarget.checked)} /> All that match
+        <input type="checkbox" checked={all} onChange={(e) => choose(choice.withAll(e.currentTarget.checked))} /> All that match
       </label>
       {action("retry", RotateCcw)}
       {button("Edit", Pencil, "EditTasks", editable, () => editTasks(target))}
@@ -57,7 +74,7 @@ export function BulkBar({ filter, range, tasks, clear, changed }: Props) {
       </Button>
       {action("cancel", Ban)}
       {action("delete", Trash2)}
-      <Button small look="quiet" icon={X} aria-label="Clear the selection" onClick={clear} />
+      <Button small look="quiet" icon={X} aria-label="Clear the selection" onClick={() => choose(new Choice())} />
     </div>
   );
 }

@@ -1,6 +1,5 @@
 // Edits payload fields of many tasks, and optionally retries them.
 
-import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { post } from "../api";
 import { count, decodeExactly, encode, plural } from "../format";
@@ -27,8 +26,7 @@ import { type DialogProps, TargetForm, useTarget } from "./target-form";
 import { ValueInput } from "./value-input";
 import "./edit.css";
 
-export const editTasks = (target: Target, about?: ComponentChildren) =>
-  show((close) => <Edit target={target} about={about} close={close} />);
+export const editTasks = (target: Target) => show((close) => <EditTasks target={target} close={close} />);
 
 const maxFields = 30;
 
@@ -54,9 +52,9 @@ function checkConflicts(shown: Parsed[], current: Parsed[], edit: PayloadEdit) {
   }
 }
 
-function Edit(dialog: DialogProps) {
+export function EditTasks(dialog: DialogProps) {
   const { target } = dialog;
-  const loaded = useTarget(target, editable, true);
+  const loaded = useTarget(target, { states: editable, payloads: true });
   const parsed = useMemo(() => (loaded.data ?? []).map(parse), [loaded.data]);
   const fields = useMemo(() => fieldsOf(parsed.map((p) => p.leaves)), [parsed]);
   const [typed, setTyped] = useState(new Map<string, string>());
@@ -77,7 +75,7 @@ function Edit(dialog: DialogProps) {
 
   const plan = async (shown: Task[], signal: AbortSignal): Promise<Step[]> => {
     // The tasks are read again, so that the edit keeps what others have changed since the dialog opened.
-    const current = parentsFirst(unchanged(shown, await loadTarget(target, { states: editable, payloads: true, signal }))).map(parse);
+    const current = parentsFirst(unchanged(shown, await loadTarget(target, loaded.reading, signal))).map(parse);
     checkConflicts(parsed, current, edit);
     const all = changes(current, edit).map((p) => ({ ...p.task, payload: encode(replace(p.text, p.replacements)) }));
     const guard = retry && { keep_dependencies: true, unfinished_only: true };

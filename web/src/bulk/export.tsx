@@ -7,9 +7,8 @@ import type { Task } from "../schema";
 import { taskOptions } from "../task-options";
 import { Form, show } from "../ui/dialog";
 import { isJSON } from "../viewer/json";
-import { countByState, StateCounts } from "./state-counts";
 import type { Target } from "./target";
-import { type DialogProps, LoadingTarget, useTarget } from "./target-form";
+import { type DialogProps, TargetSummary, useTarget } from "./target-form";
 
 /** The fields of a record, apart from the options, errors, payload and result. An import rejects unknown fields. */
 const recordFields = `id queue kind state reason attempt retry_count worker_deaths worker_id enqueued_at run_at started_at finished_at
@@ -45,7 +44,7 @@ export function exportRefusal(tasks: Task[]): string | undefined {
 export const exportTasks = (target: Target) => show((close) => <Export target={target} close={close} />);
 
 function Export({ target, close }: DialogProps) {
-  const loaded = useTarget(target, states, true);
+  const loaded = useTarget(target, { states, payloads: true, same: () => true });
   const tasks = loaded.data;
   const refusal = tasks && exportRefusal(tasks);
   const run = async () => {
@@ -55,8 +54,7 @@ function Export({ target, close }: DialogProps) {
   const action = tasks?.length ? `Download ${plural(tasks.length, "task")}` : "Download";
   return (
     <Form title="Export tasks" action={action} blocked={!tasks?.length || Boolean(refusal)} close={close} run={run}>
-      {tasks ? <StateCounts of={countByState(tasks)} /> : <LoadingTarget of={loaded} />}
-      {tasks?.length === 0 && <p>No tasks match.</p>}
+      <TargetSummary of={loaded} tasks={tasks ?? []} />
       {refusal ? (
         <p class="error">{refusal}</p>
       ) : (

@@ -12,7 +12,7 @@ import { type DialogProps, TargetForm, useTarget } from "./target-form";
 export const moveTasks = (target: Target) => show((close) => <Move target={target} close={close} />);
 
 function Move(dialog: DialogProps) {
-  const loaded = useTarget(dialog.target, editable);
+  const loaded = useTarget(dialog.target, { states: editable });
   const { values, bind } = useDraft({ queue: "" });
   const queue = readName(values.queue);
   const { items: queues, complete } = useQueues();

@@ -8,7 +8,7 @@ import { displayZone, fromInput, unix } from "../time";
 import { show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
 import { NumberField, TextField } from "../ui/field";
-import { parallel, stepFor, type Target } from "./target";
+import { fewTasks, hasConditions, parallel, type Target } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 
 export const rescheduleTasks = (target: Target) => show((close) => <Reschedule target={target} close={close} />);
@@ -16,7 +16,7 @@ export const rescheduleTasks = (target: Target) => show((close) => <Reschedule t
 const isDueAsShown = (shown: Task, now: Task) => isAsShown(shown, now) && now.run_at === shown.run_at;
 
 function Reschedule(dialog: DialogProps) {
-  const loaded = useTarget(dialog.target, ["scheduled", "pending"]);
+  const loaded = useTarget(dialog.target, { states: ["scheduled", "pending"], same: isDueAsShown });
   const { values, bind } = useDraft({ time: "", priority: "" });
   const { time, priority } = values;
   const run_at = fromInput(time);
@@ -31,7 +31,6 @@ function Reschedule(dialog: DialogProps) {
         return { results: [{ error: { code: status, message, reason } }] };
       },
     );
-  const step = (task: Task) => stepFor([task], (_, request, signal) => reschedule(task, request, signal), isDueAsShown);
   const sleeping = loaded.data?.filter(isSuspended).length ?? 0;
   const past = run_at && unix(run_at) < Date.now() / 1000;
   return (
@@ -44,8 +43,8 @@ function Reschedule(dialog: DialogProps) {
       loaded={loaded}
       needs="RescheduleTask"
       leaveOut={[{ applies: (t) => !run_at && t.priority === change.priority, why: "the priority is the same" }]}
-      plan={(tasks) => tasks.map(step)}
-      parallel={parallel}
+      plan={(tasks) => tasks.map((task) => ({ tasks: [task], send: (_, request, signal) => reschedule(task, request, signal) }))}
+      pace={{ parallel, checked: hasConditions(dialog.target.search) ? fewTasks : parallel }} // such a check scans the queue
     >
       {sleeping > 0 && (
         <p>

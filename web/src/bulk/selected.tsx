@@ -8,7 +8,7 @@ import type { Task, TaskState } from "../schema";
 import { keepsWaiting, unfinishedOnly } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import type { Step } from "./run";
-import { idsOf, inChunks, parentsFirst, type Target, unchanged } from "./target";
+import { idsOf, inChunks, parentsFirst, type Target } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 
 interface Action {
@@ -66,11 +66,10 @@ export const changeSelected = (name: ActionName, target: Target) => show((close)
 
 function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
   const { verb, done, text, states, needs, plan }: Action = actions[name];
-  const loaded = useTarget(dialog.target, states);
+  const loaded = useTarget(dialog.target, { states });
   const { data } = loaded;
-  const chosen = "tasks" in dialog.target ? unchanged(dialog.target.tasks, data ?? []) : [];
   const [again, setAgain] = useState(false);
-  const inState = (state: TaskState) => (name === "retry" ? chosen.filter((t) => t.state === state).length : 0);
+  const inState = (state: TaskState) => (name === "retry" && data ? data.filter((t) => t.state === state).length : 0);
   const [completed, cancelled] = [inState("completed"), inState("cancelled")];
   return (
     <TargetForm

@@ -1,16 +1,20 @@
 // The tasks of a change that the browser makes itself, because the server has no bulk operation for it.
 
 import { get } from "../api";
-import type { SearchParams } from "../filter";
+import { and, type SearchParams } from "../filter";
 import { count } from "../format";
-import { Failure } from "../http";
+import { toFailure } from "../http";
 import type { Task, TaskState } from "../schema";
 import { isAsShown } from "../task/shown";
-import { searchPage } from "../task-search";
+import { searchAll } from "../task-search";
 import type { Step } from "./run";
 
-/** The tasks that the user has selected, or all that match a search. */
-export type Target = ({ tasks: Task[] } | { search: SearchParams }) & { changed?: () => void };
+/** The tasks that match a search. If `tasks` is set, only those of them, and only while they are as they were shown. */
+export interface Target {
+  search?: SearchParams;
+  tasks?: Task[];
+  changed?: () => void;
+}
 
 /** The states in which a task can be edited or moved. */
 export const editable: TaskState[] = ["scheduled", "blocked", "pending", "dead_letter"];
@@ -21,46 +25,62 @@ const maxPayloadBytes = 128 << 20;
 /** How many requests for single tasks are in flight at a time. */
 export const parallel = 4;
 
-interface LoadOptions {
+/** As many IDs as fit in a filter. Each takes 16 bytes. */
+export const maxIDs = 240;
+
+/** Up to this many tasks are read one by one. A search takes fewer requests, but scans the queue. */
+export const fewTasks = 48;
+
+export interface Reading {
   /** The states that the change applies to. */
   states: TaskState[];
   payloads?: boolean;
-  signal: AbortSignal;
-  /** Receives the number of tasks that have been read. */
-  progressed?: (tasks: number) => void;
+  /** Whether a task is still as it was shown. */
+  same?: typeof isAsShown;
 }
 
-/** Reads the current version of a target's tasks. */
-export async function loadTarget(target: Target, { states, payloads, signal, progressed }: LoadOptions): Promise<Task[]> {
-  const omit_payload = !payloads;
-  if ("tasks" in target) {
-    const read = ({ id }: Task) =>
-      get("tasks/{id}", { id, omit_payload }, signal).then(
-        ({ task }) => (states.includes(task.state) ? [task] : []),
-        (e) => (e instanceof Failure && e.status === 404 ? [] : Promise.reject(e)),
-      );
-    const found: Task[] = [];
-    for (let i = 0; i < target.tasks.length; i += parallel) {
-      found.push(...(await Promise.all(target.tasks.slice(i, i + parallel).map(read))).flat());
-      progressed?.(found.length);
-    }
-    return found;
+/** Whether only the server can tell if a task matches. */
+export const hasConditions = ({ where, text, since, until }: SearchParams = {}) => Boolean(where || text || since || until);
+
+async function* readByID(tasks: Task[], { queue, kind, states, omit_payload }: SearchParams, signal: AbortSignal) {
+  const matches = (t: Task) => states?.includes(t.state) && (!queue || t.queue === queue) && (!kind || t.kind === kind);
+  const read = ({ id }: Task) =>
+    get("tasks/{id}", { id, omit_payload }, signal).then(
+      ({ task }) => (matches(task) ? [task] : []),
+      (e) => (toFailure(e).status === 404 ? [] : Promise.reject(e)),
+    );
+  for (let i = 0; i < tasks.length; i += parallel) yield (await Promise.all(tasks.slice(i, i + parallel).map(read))).flat();
+}
+
+/** Yields the tasks that still match. If the filter has no room for their IDs, it also yields other matches. */
+async function* searchByID(tasks: Task[], search: SearchParams, signal: AbortSignal) {
+  const room = maxIDs - Math.ceil(new Blob([JSON.stringify([search.where, search.text])]).size / 16);
+  if (room < fewTasks) return yield* searchAll(search, signal);
+  const queue = search.queue || (tasks.every((t) => t.queue === tasks[0]?.queue) ? tasks[0]?.queue : "");
+  for (let i = 0; i < tasks.length; i += room) {
+    const ids = idsOf(tasks.slice(i, i + room));
+    yield* searchAll({ ...search, queue, where: and([`id in ${JSON.stringify(ids)}`, search.where ?? ""]) }, signal, ids.length);
   }
-  const named = target.search.states ?? [];
-  const wanted = states.filter((s) => named.length === 0 || named.includes(s));
-  const tasks = new Map<string, Task>();
-  for (let cursor = "", bytes = 0, more = wanted.length > 0; more; more = cursor !== "") {
-    const page = await searchPage({ ...target.search, states: wanted, omit_payload, limit: 1000, cursor }, signal);
-    for (const t of page.tasks) {
-      tasks.set(t.id, t);
+}
+
+/** Reads the current version of a target's tasks, and reports the number that it has read so far. */
+export async function loadTarget({ search = {}, tasks }: Target, reading: Reading, signal: AbortSignal, progressed?: (n: number) => void) {
+  const states = reading.states.filter((s) => !search.states?.length || search.states.includes(s));
+  if (states.length === 0) return [];
+  const params = { ...search, states, omit_payload: !reading.payloads };
+  const read = tasks && tasks.length <= fewTasks && !hasConditions(search) ? readByID : searchByID;
+  const found = new Map<string, Task>();
+  let bytes = 0;
+  for await (const page of tasks ? read(tasks, params, signal) : searchAll(params, signal)) {
+    for (const t of page) {
+      found.set(t.id, t);
       bytes += t.payload.length + t.result.length;
     }
-    if (tasks.size > maxTasks || bytes > maxPayloadBytes)
+    if (found.size > maxTasks || bytes > maxPayloadBytes)
       throw new Error(`The browser handles up to ${count(maxTasks)} tasks or 96 MiB at once. Narrow the filter, or use the CLI.`);
-    progressed?.(tasks.size);
-    cursor = page.next_cursor;
+    progressed?.(found.size);
   }
-  return [...tasks.values()];
+  return tasks ? unchanged(tasks, [...found.values()], reading.same) : [...found.values()];
 }
 
 /** Returns the current versions of the tasks that are still as they were shown. */
@@ -70,25 +90,6 @@ export function unchanged(shown: Task[], current: Task[], same = isAsShown): Tas
     const then = before.get(now.id);
     return then !== undefined && same(then, now);
   });
-}
-
-/** As many IDs as fit in a filter. */
-export const maxIDs = 240;
-
-/** Up to this many tasks are read one by one. A search takes fewer requests, but scans the queue. */
-const fewTasks = 50;
-
-/** Reads tasks again. It may omit those whose state or queue has changed. */
-async function reread(tasks: Task[], signal: AbortSignal): Promise<Task[]> {
-  const options = { states: [...new Set(tasks.map((t) => t.state))], signal };
-  if (tasks.length <= fewTasks) return loadTarget({ tasks }, options);
-  const queue = new Set(tasks.map((t) => t.queue)).size === 1 ? tasks[0]?.queue : undefined;
-  const searches: Promise<Task[]>[] = [];
-  for (let i = 0; i < tasks.length; i += maxIDs) {
-    const where = `id in ${JSON.stringify(idsOf(tasks.slice(i, i + maxIDs)))}`;
-    searches.push(loadTarget({ search: { queue, where } }, options));
-  }
-  return (await Promise.all(searches)).flat();
 }
 
 export const idsOf = (tasks: Task[]) => tasks.map((t) => t.id);
@@ -112,21 +113,6 @@ export function chunks<T>(items: T[], size: (item: T) => number = () => 0): T[][
   return all;
 }
 
-type Send = (tasks: Task[], ...rest: Parameters<Step["send"]>) => ReturnType<Step["send"]>;
-
-/** Returns a step that reads its tasks just before its request, and sends those that are still as they were shown. */
-export function stepFor(shown: Task[], send: Send, same = isAsShown): Step {
-  let tasks = shown;
-  return {
-    tasks: shown.length,
-    async check(signal) {
-      const kept = new Set(idsOf(unchanged(shown, await reread(shown, signal), same)));
-      tasks = shown.filter((t) => kept.has(t.id));
-    },
-    send: async (id, signal) => (tasks.length > 0 ? send(tasks, id, signal) : { results: [] }),
-  };
-}
-
 /** Returns the steps that send the tasks in chunks. */
-export const inChunks = (tasks: Task[], send: Send, size?: (task: Task) => number) =>
-  chunks(tasks, size).map((chunk) => stepFor(chunk, send));
+export const inChunks = (all: Task[], send: Step["send"], size?: (task: Task) => number): Step[] =>
+  chunks(all, size).map((tasks) => ({ tasks, send }));

@@ -3,12 +3,12 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useClosed } from "../ui/closed";
 import { note } from "../ui/notes";
-import type { BulkRun } from "./run";
+import type { BulkRun, Pace } from "./run";
 
 interface Options {
   /** Creates the run. It may read from the server, but changes nothing. */
   prepare: (signal: AbortSignal) => Promise<BulkRun>;
-  parallel: number;
+  pace: Pace;
   /** Called when a run that had an effect ends or is interrupted. */
   changed?: () => void;
 }
@@ -17,7 +17,7 @@ interface Options {
  * Returns the function that submits a bulk change. Closing the dialog stops the change, and a notification says how far it got. A run
  * that fails after it had an effect is kept, and the next submission continues it.
  */
-export function useRun({ prepare, parallel, changed }: Options) {
+export function useRun({ prepare, pace, changed }: Options) {
   const closed = useClosed();
   const run = useRef<BulkRun>(undefined);
   const [busy, setBusy] = useState(false);
@@ -33,7 +33,7 @@ export function useRun({ prepare, parallel, changed }: Options) {
     setBusy(true);
     try {
       run.current ??= await prepare(closed);
-      await run.current.proceed(parallel, closed, () => render((n) => n + 1));
+      await run.current.proceed(pace, closed, () => render((n) => n + 1));
       if (run.current.finished && !run.current.hasEffect) throw new Error(run.current.summary());
     } finally {
       const ended = run.current;

@@ -1,7 +1,7 @@
 import { Download, PartyPopper, Pencil, RotateCcw, SearchX, Trash2 } from "lucide";
-import { editTasks } from "../bulk/edit";
 import { exportTasks } from "../bulk/export";
-import { CauseSchedules, schedulesOf } from "../cause-schedules";
+import { changeCause } from "../cause-dialog";
+import { CauseSchedules } from "../cause-schedules";
 import { CauseOrigins, CauseVariants } from "../cause-variants";
 import { type Filter, filterURL, needsScan, readFilter, searchParams, selection, showTasks, useRange } from "../filter";
 import { count, died, plural, quote } from "../format";
@@ -150,20 +150,7 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
   const tasks = showTasks(filter);
   const search = searchParams(filter, range);
   const message = (g.example_summary ?? g.example_error) || died(g.example_reason);
-  const variants = sampled && <CauseVariants of={g} search={search} />;
-  const about = (
-    <div class="about-cause">
-      <div class="error-text">{message}</div>
-      {variants}
-      <small>
-        {g.queue}
-        <CauseOrigins search={search} />
-        {[g.kind, schedulesOf(g)].filter(Boolean).map((part) => ` · ${part}`)}
-      </small>
-    </div>
-  );
-  const start = (action: "retry" | "delete") => () =>
-    operate({ action, selection: selection(filter, range), what: `${g.kind || g.queue} tasks with this error`, about });
+  const start = (action: "retry" | "edit" | "delete") => () => changeCause({ action, group: g, filter, range });
   const access = { queue: g.queue, small: true };
   return (
     <li>
@@ -174,7 +161,7 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
         <a class="error-text" href={tasks}>
           {message}
         </a>
-        {variants}
+        {sampled && <CauseVariants of={g} search={search} />}
         <small>
           <a href={href(["queues", g.queue])}>{g.queue}</a>
           {sampled && <CauseOrigins search={search} />}
@@ -200,7 +187,7 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
         <Button needs="StartOperation" {...access} icon={RotateCcw} onClick={start("retry")}>
           Retry
         </Button>
-        <Button needs="CorrectTasks" {...access} icon={Pencil} onClick={() => editTasks({ search }, about)}>
+        <Button needs="CorrectTasks" {...access} icon={Pencil} onClick={start("edit")}>
           Edit and retry
         </Button>
         <Button needs="StartOperation" {...access} icon={Trash2} aria-label="Delete" title="Delete" onClick={start("delete")} />

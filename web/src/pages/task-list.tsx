@@ -4,6 +4,7 @@ import { ListChecks, Pause, Play } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { BulkBar } from "../bulk/bar";
+import { Choice } from "../bulk/choice";
 import { type Filter, finished, needsScan, payloadValue, searchParams, showTasks } from "../filter";
 import { count, num, plural } from "../format";
 import { useGet } from "../query";
@@ -26,19 +27,20 @@ interface Props {
   range: Range;
   /** Why each queue's pending tasks do not start. */
   held: Map<string, string>;
+  choice: Choice;
+  choose: (choice: Choice) => void;
 }
 
 export function TaskList({ children, ...props }: Props & { children: ComponentChildren }) {
-  const { filter, range } = props;
-  const [selected, select] = useState<ReadonlySet<string>>(new Set());
-  const search = useTaskSearch(searchParams(filter, range), needsScan(filter), selected.size > 0);
+  const { filter, range, choice, choose } = props;
+  const search = useTaskSearch(searchParams(filter, range), needsScan(filter), !choice.isEmpty);
   const { list, error, searching } = search;
   const rows = useMemo(() => sortTasks(list?.tasks ?? [], filter.sort), [list, filter.sort]);
   useEffect(() => {
     if (filter.sort && !search.paused) search.extend(sortedRows);
   }, [filter.sort, search.paused]);
   const resume = () => {
-    select(new Set());
+    choose(new Choice());
     search.resume();
   };
   return (
@@ -57,7 +59,7 @@ export function TaskList({ children, ...props }: Props & { children: ComponentCh
       ) : rows.length === 0 && !list.next_cursor ? (
         <NoMatches filter={filter} />
       ) : (
-        <Table {...props} rows={rows} search={search} selected={selected} select={select} />
+        <Table {...props} rows={rows} search={search} />
       )}
       {list?.next_cursor && !searching && (
         <div class="after">
@@ -65,15 +67,7 @@ export function TaskList({ children, ...props }: Props & { children: ComponentCh
           <Button onClick={() => search.extend(rows.length + (filter.sort ? sortedRows : 100))}>Load more</Button>
         </div>
       )}
-      {selected.size > 0 && (
-        <BulkBar
-          filter={filter}
-          range={range}
-          tasks={rows.filter((t) => selected.has(t.id))}
-          clear={() => select(new Set())}
-          changed={resume}
-        />
-      )}
+      {!choice.isEmpty && <BulkBar {...props} changed={resume} />}
     </>
   );
 }
@@ -152,11 +146,9 @@ function useRowHeight(): number {
 interface TableProps extends Props {
   rows: Task[];
   search: TaskSearch;
-  selected: ReadonlySet<string>;
-  select: (ids: ReadonlySet<string>) => void;
 }
 
-function Table({ filter, held, rows, search, selected, select }: TableProps) {
+function Table({ filter, held, rows, search, choice, choose }: TableProps) {
   const body = useRef<HTMLTableSectionElement>(null);
   const [margin, setMargin] = useState(0);
   useLayoutEffect(() => setMargin(Math.round((body.current?.getBoundingClientRect().top ?? 0) + scrollY)));
@@ -167,11 +159,7 @@ function Table({ filter, held, rows, search, selected, select }: TableProps) {
     if (nearEnd && !filter.sort && !search.error) search.extend(rows.length + 1);
   }, [nearEnd, rows.length]);
 
-  const toggle = (id: string) => {
-    const next = new Set(selected);
-    if (!next.delete(id)) next.add(id);
-    select(next);
-  };
+  const toggle = (row: Task) => choose(choice.mark([row], !choice.has(row)));
   const current = useRef(-1); // the row that the keys act on
   useLayoutEffect(() => {
     const pressed = (e: KeyboardEvent) => {
@@ -183,8 +171,8 @@ function Table({ filter, held, rows, search, selected, select }: TableProps) {
         current.current = next;
         virtual.scrollToIndex(next);
         requestAnimationFrame(() => document.getElementById(`row-${rows[next]?.id}`)?.focus());
-      } else if (e.key === "x" && row) toggle(row.id);
-      else if (e.key === "Escape" && selected.size) select(new Set());
+      } else if (e.key === "x" && row) toggle(row);
+      else if (e.key === "Escape" && !choice.isEmpty) choose(new Choice());
       else return;
       e.preventDefault();
     };
@@ -204,7 +192,7 @@ function Table({ filter, held, rows, search, selected, select }: TableProps) {
       </th>
     );
   };
-  const allSelected = rows.length > 0 && rows.every((t) => selected.has(t.id));
+  const allSelected = rows.length > 0 && rows.every(choice.has);
   return (
     <div class="list">
       <table class="tasks" aria-rowcount={search.list?.next_cursor ? -1 : rows.length}>
@@ -215,7 +203,7 @@ function Table({ filter, held, rows, search, selected, select }: TableProps) {
                 type="checkbox"
                 aria-label="Select all loaded tasks"
                 checked={allSelected}
-                onChange={() => select(new Set(allSelected ? [] : rows.map((t) => t.id)))}
+                onChange={() => choose(allSelected ? new Choice() : choice.mark(rows, true))}
               />
             </th>
             {heading("what", "Task", "kind")}
@@ -239,14 +227,14 @@ function Table({ filter, held, rows, search, selected, select }: TableProps) {
                   key={t.id}
                   task={t}
                   held={held.get(t.queue)}
-                  class={selected.has(t.id) ? "selected" : ""}
+                  class={choice.has(t) ? "selected" : ""}
                   aria-rowindex={index + 1}
                   focused={() => {
                     current.current = index;
                   }}
                 >
                   <td class="box">
-                    <input type="checkbox" aria-label={`Select ${t.id}`} checked={selected.has(t.id)} onChange={() => toggle(t.id)} />
+                    <input type="checkbox" aria-label={`Select ${t.id}`} checked={choice.has(t)} onChange={() => toggle(t)} />
                   </td>
                 </TaskRow>
               )

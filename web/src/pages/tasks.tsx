@@ -1,6 +1,7 @@
 import { Download, Plus } from "lucide";
 import type { ComponentChildren } from "preact";
 import { peakOmission } from "../activity/data";
+import { useChoice } from "../bulk/choice";
 import { exportTasks } from "../bulk/export";
 import { useCounted } from "../counted";
 import { type Filter, finished, needsScan, readFilter, searchParams, selection, showTasks, states, useRange } from "../filter";
@@ -23,11 +24,13 @@ export function Tasks({ route }: { route: Route }) {
   const filter = readFilter(route);
   const range = useRange(filter);
   const change = (next: Partial<Filter>) => go(showTasks({ ...filter, ...next }));
-  const list = useQueues({ every: 3000, needed: !filter.queue });
+  const listed = useQueues({ every: 3000, needed: !filter.queue });
   const one = useGet("queues/{name}", filter.queue ? { name: filter.queue } : null, { every: 3000 }).data;
-  const queues = one ? [one.queue] : list.items;
-  const counts = useCounts(filter, range, one || list.complete ? queues : undefined);
-  const search = searchParams(filter, range);
+  const queues = one ? [one.queue] : listed.items;
+  const counts = useCounts(filter, range, one || listed.complete ? queues : undefined);
+  const list = JSON.stringify(searchParams(filter, range));
+  const [choice, choose] = useChoice(list);
+  const exported = { search: searchParams(choice.narrow(filter), range), tasks: choice.isEmpty ? undefined : choice.tasks };
   const omission = peakOmission(route.query);
   return (
     <Page
@@ -35,7 +38,7 @@ export function Tasks({ route }: { route: Route }) {
       actions={
         <>
           <SaveView filter={filter} />
-          <Button icon={Download} onClick={() => exportTasks({ search })}>
+          <Button icon={Download} onClick={() => exportTasks(exported)}>
             Export
           </Button>
           <Button needs="Enqueue" queue={filter.queue} icon={Plus} look="main" onClick={() => newTask(filter.queue)}>
@@ -59,7 +62,14 @@ export function Tasks({ route }: { route: Route }) {
           of={["" as const, ...states].map((s) => ({ id: s, name: s ? word(s) : "All", count: counts[s] }))}
         />
       </div>
-      <TaskList key={JSON.stringify(search)} filter={filter} range={range} held={new Map(queues?.map((q) => [q.name, holds(q)]))}>
+      <TaskList
+        key={list}
+        filter={filter}
+        range={range}
+        choice={choice}
+        choose={choose}
+        held={new Map(queues?.map((q) => [q.name, holds(q)]))}
+      >
         <RangePicker filter={filter} range={range} change={change} events />
       </TaskList>
     </Page>
