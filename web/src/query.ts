@@ -56,8 +56,11 @@ export function keepAge<T extends object>(data: T, older: object = data): T {
   return data;
 }
 
-/** Declares that a component shows its own copy of data instead of a query's latest, so that an outage reports the copy's age. */
-export function useHeld(data: object | undefined) {
+/**
+ * Declares that a component shows its own copy of data instead of a query's latest, so that an outage reports the copy's age. It returns
+ * when the copy was last known to be current.
+ */
+export function useHeld(data: object | undefined): string | undefined {
   useLayoutEffect(() => {
     if (!data) return;
     const copy = { data: keepAge(data) };
@@ -68,6 +71,7 @@ export function useHeld(data: object | undefined) {
       updateOutage();
     };
   }, [data]);
+  return data && new Date(keptAt.get(keepAge(data)) ?? 0).toISOString();
 }
 
 function findOutage(): Outage | undefined {

@@ -6,7 +6,7 @@ import type { SearchParams } from "./filter";
 import { num } from "./format";
 import { type Failure, toFailure } from "./http";
 import { keepAge, useGet, useHeld, usePoll } from "./query";
-import { historyEntry } from "./route";
+import { historyEntry, href } from "./route";
 import type { SearchTasksResponse, Task } from "./schema";
 import { jobOf } from "./task/name";
 import { secondsTaken } from "./task/took";
@@ -35,13 +35,20 @@ export const previewBytes = 200;
 const pageSize = 100;
 
 /** The snapshots of recent history entries, so that Back returns to the same rows. */
-const remembered = new Map<string, SearchTasksResponse>();
+const remembered = new Map<string, { list: SearchTasksResponse; opened: Task | undefined }>();
 const maxRemembered = 5;
+
+/** Returns a list with the current version of one of its tasks, or without it if it has been deleted. */
+function withCurrent(list: SearchTasksResponse, id: string, current: Task | undefined): SearchTasksResponse {
+  return keepAge({ ...list, tasks: list.tasks.flatMap((t) => (t.id === id ? (current ?? []) : t)) }, list);
+}
 
 export interface TaskSearch {
   list: SearchTasksResponse | undefined;
   error: Failure | undefined;
   paused: boolean;
+  /** When a paused list was last current. */
+  asOf: string | undefined;
   /** Whether a further page is loading. */
   searching: boolean;
   pause(): void;
@@ -55,7 +62,7 @@ export interface TaskSearch {
 export function useTaskSearch(search: SearchParams, scan: boolean, keepStill: boolean): TaskSearch {
   const params = { ...search, limit: pageSize, payload_preview_bytes: previewBytes };
   const [key] = useState(() => historyEntry() + JSON.stringify(search));
-  const [snapshot, setSnapshot] = useState(remembered.get(key));
+  const [snapshot, setSnapshot] = useState(remembered.get(key)?.list);
   const [run, setRun] = useState(0);
   const [wanted, setWanted] = useState(pageSize);
   const [error, setError] = useState<Failure>();
@@ -67,7 +74,18 @@ export function useTaskSearch(search: SearchParams, scan: boolean, keepStill: bo
   const shown = useRef(first.data);
   shown.current = snapshot ?? ((keepStill && shown.current) || first.data);
   const list = shown.current;
-  useHeld(paused ? list : undefined);
+  const asOf = useHeld(paused ? list : undefined);
+
+  // The user may have changed the task from whose page they return.
+  useEffect(() => {
+    const id = remembered.get(key)?.opened?.id;
+    if (!id) return;
+    const update = (current?: Task) => setSnapshot((list) => list && withCurrent(list, id, current));
+    get("tasks/{id}", { id }).then(
+      ({ task }) => update(task),
+      (e) => toFailure(e).status === 404 && update(),
+    );
+  }, []);
 
   const cursor = list && list.tasks.length < wanted && !error ? list.next_cursor : "";
   useEffect(() => {
@@ -75,7 +93,7 @@ export function useTaskSearch(search: SearchParams, scan: boolean, keepStill: bo
     const request = new AbortController();
     setSnapshot(list);
     searchPage({ ...params, cursor }, request.signal).then(
-      (page) => request.signal.aborted || setSnapshot(keepAge(append(list, page), list)),
+      (page) => request.signal.aborted || setSnapshot((now = list) => keepAge(append(now, page), now)),
       (e) => request.signal.aborted || setError(toFailure(e)),
     );
     return () => request.abort();
@@ -84,7 +102,8 @@ export function useTaskSearch(search: SearchParams, scan: boolean, keepStill: bo
   const remember = useRef(() => {});
   remember.current = () => {
     remembered.delete(key);
-    if (list && (paused || scrollY > 0)) remembered.set(key, keepAge(list));
+    const opened = list?.tasks.find((t) => location.hash === href(["tasks", t.id]));
+    if (list && (paused || scrollY > 0)) remembered.set(key, { list: keepAge(list), opened });
     for (const old of [...remembered.keys()].slice(0, -maxRemembered)) remembered.delete(old);
   };
   useEffect(() => {
@@ -97,6 +116,7 @@ export function useTaskSearch(search: SearchParams, scan: boolean, keepStill: bo
     list,
     error: error ?? (snapshot ? undefined : first.error),
     paused,
+    asOf,
     searching: cursor !== "",
     pause: () => setSnapshot(list),
     resume() {

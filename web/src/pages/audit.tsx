@@ -10,7 +10,7 @@ import { keepAge, useHeld, usePoll } from "../query";
 import { go, href, type Route } from "../route";
 import type { AuditRecord, ListAuditResponse } from "../schema";
 import { Button, Empty, Panel, Pending, Problem, Tag, When } from "../ui/basics";
-import { SearchField } from "../ui/listing";
+import { AsOf, SearchField } from "../ui/listing";
 import "./audit.css";
 
 type AuditPage = Pick<ListAuditResponse, "records" | "next">;
@@ -65,7 +65,7 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
   const first = usePoll(older ? null : ["audit", filter], (signal) => page(filter, "", signal));
   const [more, setMore] = useState<{ busy: boolean; error?: Failure }>({ busy: false });
   const list = older ?? first.data;
-  useHeld(older ?? undefined);
+  const asOf = useHeld(older ?? undefined);
   if (!list) return <Pending error={first.error} rows={10} />;
   if (list.records.length === 0)
     return (
@@ -87,6 +87,14 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
   };
   return (
     <>
+      {asOf && (
+        <p class="lead">
+          <AsOf at={asOf} />{" "}
+          <Button small onClick={() => setOlder(null)}>
+            Resume updates
+          </Button>
+        </p>
+      )}
       <Panel flush>
         <div class="scroll">
           <table class="audit stacked">

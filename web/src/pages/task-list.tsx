@@ -15,6 +15,7 @@ import { sortTasks, type TaskSearch, useTaskSearch } from "../task-search";
 import { dateTime } from "../time";
 import type { Range } from "../time-range";
 import { Button, Empty, Pending, Problem } from "../ui/basics";
+import { AsOf } from "../ui/listing";
 import { isTyping } from "../ui/typing";
 import { useVirtual } from "../ui/virtual";
 import "./task-list.css";
@@ -49,6 +50,7 @@ export function TaskList({ children, ...props }: Props & { children: ComponentCh
         {children}
         <div class="scan last">
           <Progress search={search} sorted={filter.sort !== ""} />
+          {!searching && <AsOf at={search.asOf} />}
           <Button small icon={search.paused ? Play : Pause} disabled={!list} onClick={search.paused ? resume : search.pause}>
             {search.paused ? "Resume updates" : "Pause updates"}
           </Button>

@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { count } from "../format";
 import { trim } from "../name";
 import { go, href, type Route } from "../route";
-import { Button } from "./basics";
+import { Button, Tag, When } from "./basics";
 
 /** Changes parameters of the current URL without adding a history entry. */
 export const setParams = (route: Route, changes: Record<string, string>) =>
@@ -41,6 +41,14 @@ export function SearchField({ route, label, param = "q" }: { route: Route; label
     />
   );
 }
+
+/** Says that a list has stopped updating, and how old it is. */
+export const AsOf = ({ at }: { at: string | undefined }) =>
+  at ? (
+    <Tag tone="warn">
+      Updated <When at={at} />
+    </Tag>
+  ) : null;
 
 export function ListFooter({ showMore, cutAt }: { showMore?: () => void; cutAt?: number }) {
   if (!showMore && !cutAt) return null;
