@@ -3,6 +3,7 @@ package web
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -43,4 +44,40 @@ func TestPausedListsSayTheirAge(t *testing.T) {
 		s.see(t, "latest")
 	})
 	s.quiet(t)
+}
+
+func TestFiguresAreCurrent(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+
+	t.Run("alert", func(t *testing.T) {
+		webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+		defer webhook.Close()
+		s.importDead(t, 100, 1, "HTTP 503")
+		call(t, http.MethodPut, s.url+"v1/alerts/dead", "", `{"dead_letters": 0, "url": "`+webhook.URL+`"}`, "")
+		s.visit(t, "#/alerts")
+		s.see(t, "hooks: 1 dead letter")
+		s.importDead(t, 200, 30, "HTTP 503")
+		s.see(t, "Now 31 dead letters")
+		s.inspect(t, "alert-now")
+		s.click(t, "Delete dead")
+		s.see(t, "Close the open incident")
+	})
+
+	t.Run("schedule preview", func(t *testing.T) {
+		s.openForm(t, "#/schedules", "New schedule")
+		s.fill(t, "Cron expression", "17 9 * * *")
+		s.see(t, "09:17")
+		s.fill(t, "Queue", "no spaces!")
+		s.fill(t, "Cron expression", "43 5 * * *")
+		s.see(t, "No preview until")
+		s.gone(t, "09:17")
+	})
+
+	t.Run("workers", func(t *testing.T) {
+		openSession(t, s.url, "", "w1", "mail", 300)
+		s.fresh(t, "#/workers")
+		s.see(t, "The earliest count began")
+	})
+	s.quiet(t, "status of 400")
 }

@@ -2,8 +2,10 @@
 
 import { duration, plural } from "./format";
 import { Verdict } from "./health/verdict";
+import { useQueues } from "./listing";
 import { href } from "./route";
-import type { AlertCause } from "./schema";
+import type { AlertCause, Queue } from "./schema";
+import { unix, useNow } from "./time";
 import { When } from "./ui/basics";
 
 export const percent = (rate: number) => `${Number((100 * rate).toFixed(2))}%`;
@@ -33,12 +35,25 @@ function Cause({ of: c }: { of: AlertCause }) {
   );
 }
 
+/** A cause keeps the value at which it fired. This is the present one, if the queue reports it. */
+function PresentValue({ condition, queue }: { condition: string; queue: Queue | undefined }) {
+  const now = useNow();
+  if (queue && condition === "dead_letters") return <b> Now {plural(queue.dead_letter, "dead letter")}.</b>;
+  if (!queue?.oldest_pending_at || condition !== "age_seconds") return null;
+  return <b> Now the oldest pending task has waited {duration(Math.max(0, Math.floor(now - unix(queue.oldest_pending_at))))}.</b>;
+}
+
 export function AlertCauses({ of: causes }: { of: AlertCause[] }) {
+  const queues = useQueues({ every: 5000, needed: causes.some((c) => c.queue) }).items;
   return (
     <>
       {causes.map((c) => (
         <div key={c.queue + c.member + c.schedule + c.condition + c.reason}>
-          <Cause of={c} />, <When at={c.since} />
+          <Cause of={c} />{" "}
+          <span class="faint">
+            (when it fired, <When at={c.since} />)
+          </span>
+          <PresentValue condition={c.condition} queue={queues?.find((q) => q.name === c.queue)} />
         </div>
       ))}
     </>

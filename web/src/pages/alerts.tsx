@@ -72,7 +72,10 @@ function Row({ alert: a }: { alert: Alert }) {
   const remove = () =>
     ask({
       title: `Delete alert ${name}?`,
-      text: "Its webhook will receive no more notifications.",
+      text:
+        a.causes.length + ended.length > 0
+          ? "Its webhook will receive no more notifications, not even a resolution. Close the open incident in the receiver yourself."
+          : "Its webhook will receive no more notifications.",
       action: "Delete",
       danger: true,
       run: (_, repeated) => del("alerts/{name}", { name }).catch(unlessRemoved(repeated)),

@@ -78,6 +78,7 @@ function All({ route }: { route: Route }) {
   const { data, error } = useGet("workers", { search, lost_limit: lostLimit }, { every: 3000 });
   const all = data?.workers ?? [];
   const shown = all.toSorted((a, b) => trouble(b) - trouble(a)).slice(0, limit);
+  const [countedSince] = all.flatMap((w) => w.outcomes?.since ?? []).sort((a, b) => unix(a) - unix(b));
   return (
     <Page title="Workers" actions={<SearchField route={route} label="Find a worker" />}>
       {!data ? (
@@ -120,6 +121,11 @@ function All({ route }: { route: Route }) {
           {shown.length < all.length && (
             <p class="none">
               Showing {count(shown.length)} of {plural(all.length, "worker")}, troubled ones first.
+            </p>
+          )}
+          {countedSince && (
+            <p class="none">
+              Attempts are counted since a worker connected or the leader changed. The earliest count began <When at={countedSince} />.
             </p>
           )}
           {hidesWorkers() && <p class="none">{hidden}</p>}

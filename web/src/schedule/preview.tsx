@@ -22,7 +22,7 @@ function useSettled<T>(value: T): T {
 }
 
 interface Preview {
-  schedule: Schedule | undefined; // the latest that the server accepted
+  schedule: Schedule | undefined; // of the latest input that the server has checked, unless it refused it
   warnings: string[];
   refused: string; // the validation error
   fresh: boolean; // whether the preview matches the current input
@@ -44,7 +44,7 @@ export function usePreview(s: Schedule, newName: string, isTaken: (name: string)
     { every: 600_000 },
   );
   const last = useRef<Schedule | undefined>(undefined);
-  if (data) last.current = data.schedule;
+  if (data || error) last.current = data?.schedule;
   const same = draft === settled;
   return {
     schedule: last.current,
@@ -62,6 +62,8 @@ export function SchedulePreview({ expression, read }: { expression: string; read
         <p class="faint">The next run times appear here.</p>
       ) : /^spec\.(expression|time_zone)/.test(read.refused) ? (
         <p class="faint">No preview: the expression or time zone is invalid.</p>
+      ) : read.refused && !schedule ? (
+        <p class="faint">No preview until the error is corrected.</p>
       ) : (
         schedule && (
           <>
