@@ -6,6 +6,7 @@ import { nameText, readName } from "./name";
 import { aboutPayload, editedPayload, payloadText } from "./payload-text";
 import { go, href } from "./route";
 import type { Task } from "./schema";
+import { useDependents } from "./task/dependents";
 import { GiveUpAndCostFields } from "./task/option-fields";
 import { onlyResult } from "./task/result";
 import { DependencyWarning, useRetryGuard } from "./task/retry-guard";
@@ -57,6 +58,7 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
   });
   const [title, action] = titles[use];
   const { anyway, guarded } = useRetryGuard();
+  const dependents = useDependents(use === "correct" ? task : undefined);
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
   const unedited = use === "correct" && !edited;
 
@@ -66,6 +68,7 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
       await requireAsShown(task, request);
       const corrections = [{ id: task.id, ...changes }];
       const result = await guarded(task, (guard) => post("tasks:correct", { corrections, request_id: request, ...guard }).then(onlyResult));
+      await dependents.retry(request);
       open(result?.new_id);
       return;
     }
@@ -93,7 +96,7 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
       title={title}
       action={anyway ? "Run anyway" : action}
       danger={anyway}
-      blocked={unedited}
+      blocked={unedited || dependents.loading}
       close={close}
       run={run}
       done={use !== "correct" ? "Enqueued" : stays ? "Saved and retried" : "Enqueued a new task"}
@@ -117,6 +120,7 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
             : "This task has finished, and stays in the history. A new task does its work again, including its side effects."}
         </p>
       )}
+      {dependents.offer}
       {unedited && <p>Change a field first. To run the task unchanged, close this dialog and retry it.</p>}
       {use === "like" && task?.unique_key && (
         <TextField

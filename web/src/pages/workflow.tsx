@@ -139,7 +139,7 @@ function TriggeredSteps({ steps }: { steps: Task[] }) {
 function ReadySteps({ steps }: { steps: Task[] }) {
   const ready = readyToRetry(steps);
   if (ready.length === 0) return null;
-  return <p class="why">The dependencies of these steps have since completed, so a retry would run them: {listSteps(ready)}.</p>;
+  return <p class="why">The dependencies of these steps have since been retried, so a retry would run them: {listSteps(ready)}.</p>;
 }
 
 /** A workflow lists its steps without payloads. The form would repeat a step that has finished since it was shown. */
@@ -154,6 +154,8 @@ const maxFailures = 5;
 function FailedSteps({ steps }: { steps: Task[] }) {
   const failed = [...steps.filter(isRootFailure), ...steps.filter(isRetrying)];
   const notRun = steps.filter((t) => t.reason === "dependency_failed").length;
+  const moreFailed = failed.slice(maxFailures).filter(isRootFailure).length;
+  const moreRetrying = failed.slice(maxFailures).length - moreFailed;
   if (failed.length === 0) return null;
   return (
     <section class="problem failed-steps" aria-label="Failed steps">
@@ -182,7 +184,8 @@ function FailedSteps({ steps }: { steps: Task[] }) {
           </div>
         );
       })}
-      {failed.length > maxFailures && <p>{plural(failed.length - maxFailures, "more step")} failed.</p>}
+      {moreFailed > 0 && <p>{plural(moreFailed, "more step")} failed.</p>}
+      {moreRetrying > 0 && <p>{plural(moreRetrying, "more step is", "more steps are")} retrying.</p>}
       {notRun > 0 && <p>{plural(notRun, "dependent step")} did not run.</p>}
     </section>
   );

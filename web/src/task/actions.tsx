@@ -16,6 +16,7 @@ import { Button } from "../ui/basics";
 import { ask, Form, show } from "../ui/dialog";
 import { note } from "../ui/notes";
 import { cancelTask } from "./cancel";
+import { findDependents, useDependents } from "./dependents";
 import { onlyResult } from "./result";
 import { DependencyWarning, guardOf, isUnmetDependency, useRetryGuard } from "./retry-guard";
 import { requireAsShown } from "./shown";
@@ -27,22 +28,29 @@ async function change(action: "retry" | "delete", task: Task, request_id: string
   else if (result?.new_id) go(href(["tasks", result.new_id]));
 }
 
-/** Confirms the retry of a finished task, or of one that the server has refused for an unmet dependency. */
-function RetryForm({ task, close }: { task: Task; close: () => void }) {
+/** Confirms the retry of a finished task, of a step with dependents, or of a task that the server has `refused` for an unmet dependency. */
+function RetryForm({ task, refused, close }: { task: Task; refused: boolean; close: () => void }) {
   const copies = finished(task.state);
-  const { anyway, guarded } = useRetryGuard(!copies);
+  const { anyway, guarded } = useRetryGuard(refused);
+  const dependents = useDependents(task);
+  const run = async (request: string) => {
+    await guarded(task, (guard) => change("retry", task, request, guard));
+    await dependents.retry(request);
+  };
   return (
     <Form
       title={anyway ? "Run this task without its dependency?" : "Run this task again?"}
       action={anyway ? "Run anyway" : "Run again"}
-      danger
-      run={(request) => guarded(task, (guard) => change("retry", task, request, guard))}
+      danger={anyway || copies}
+      blocked={dependents.loading}
+      run={run}
       done={copies ? "Enqueued a new task" : "Retried the task"}
       close={close}
     >
       {anyway && <DependencyWarning task={task} />}
       {task.state === "completed" && <p>This task has completed. A new task repeats its work, including its side effects.</p>}
       {task.state === "cancelled" && <p>This task was cancelled. A new task is enqueued to do its work.</p>}
+      {dependents.offer}
     </Form>
   );
 }
@@ -54,12 +62,14 @@ export function TaskActions({ task }: { task: Task }) {
   const retry = retriesStep ? "Retry the step now" : state === "scheduled" ? "Run now" : "Retry";
   const notStarted = state === "scheduled" || state === "blocked" || state === "pending";
   const target = { tasks: [task] };
-  const confirmRetry = () => show((close) => <RetryForm task={task} close={close} />);
-  const runRetry = (request: string) =>
-    change("retry", task, request, guardOf(task)).then(
+  const confirmRetry = (refused = false) => show((close) => <RetryForm task={task} refused={refused} close={close} />);
+  const runRetry = async (request: string) => {
+    if ((await findDependents(task)).length > 0) return confirmRetry();
+    await change("retry", task, request, guardOf(task)).then(
       () => note("Retried the task"),
-      (e) => (isUnmetDependency(toFailure(e)) ? confirmRetry() : Promise.reject(e)),
+      (e) => (isUnmetDependency(toFailure(e)) ? confirmRetry(true) : Promise.reject(e)),
     );
+  };
   const requeue = () =>
     ask({
       title: "Requeue this task?",
@@ -86,7 +96,7 @@ export function TaskActions({ task }: { task: Task }) {
   return (
     <>
       {finished(state) && (
-        <Button needs="RetryTasks" queue={queue} icon={RotateCcw} onClick={confirmRetry}>
+        <Button needs="RetryTasks" queue={queue} icon={RotateCcw} onClick={() => confirmRetry()}>
           Run again
         </Button>
       )}

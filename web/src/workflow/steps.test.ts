@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Task } from "../schema";
 import { groupSteps } from "./folds";
 import { layOut } from "./layout";
-import { compensated, filterSteps, focusOf, listSteps, readyToRetry, triggeredByFailures } from "./steps";
+import { compensated, dependentsOf, filterSteps, focusOf, listSteps, readyToRetry, triggeredByFailures } from "./steps";
 
 const step = (id: string, depends_on: string[], more: Partial<Task> = {}) =>
   ({ id, ref: id, depends_on, dependencies: [], errors: [], state: "completed", ...more }) as Task;
@@ -92,4 +92,20 @@ test("a refunded shipment is compensated, and not ready to retry", () => {
   expect(ids(readyToRetry(order))).toEqual(["ship"]);
   order.push(step("refund", [], { dependencies: after(["charge", "success"], ["ship", "failure"]) }));
   expect([ids(compensated(order)), readyToRetry(order)]).toEqual([["ship"], []]);
+});
+
+test("a repair frees the steps that depend on it at any depth, unless another failure holds them up", () => {
+  const notRun = { state: "dead_letter", reason: "dependency_failed" } as const;
+  const repaired = step("a", [], { state: "dead_letter" });
+  const others = [
+    step("b", [], { state: "dead_letter" }),
+    step("c", [], { state: "pending" }),
+    step("f", ["d"], notRun),
+    step("d", ["a"], notRun),
+    step("e", ["a", "b"], notRun),
+    step("g", ["c"], notRun),
+    step("h", ["g"], notRun),
+  ];
+  expect(ids(dependentsOf([repaired, ...others], repaired))).toEqual(["d", "f"]);
+  expect(ids(readyToRetry([repaired, ...others]))).toEqual(["g", "h"]);
 });

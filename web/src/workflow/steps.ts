@@ -72,12 +72,31 @@ export function compensated(steps: Task[]): Task[] {
   return steps.filter((t) => t.state === "dead_letter" && failures.has(t.id));
 }
 
-/** Returns the dead letters whose dependency failed, but whose dependencies have all completed since. */
-export function readyToRetry(steps: Task[]): Task[] {
-  const completed = new Set(steps.filter((t) => t.state === "completed").map((t) => t.id));
+/**
+ * Returns the dead letters whose dependency failed, but which a retry would run, because no dependency has failed any longer. `repaired`
+ * counts as retried.
+ */
+export function readyToRetry(steps: Task[], repaired?: Task): Task[] {
+  const met = new Set(
+    steps.filter((t) => t.id === repaired?.id || (t.state !== "dead_letter" && t.state !== "cancelled")).map((t) => t.id),
+  );
   const skipped = new Set(compensated(steps));
-  const notRun = steps.filter((t) => t.state === "dead_letter" && t.reason === "dependency_failed" && !skipped.has(t));
-  return notRun.filter((t) => parentsOf(t).every((p) => p.when !== "failure" && completed.has(p.task_id)));
+  const ready: Task[] = [];
+  const parentsFirst = steps.toSorted((a, b) => (a.id < b.id ? -1 : 1));
+  for (const t of parentsFirst) {
+    if (met.has(t.id) || t.state !== "dead_letter" || t.reason !== "dependency_failed" || skipped.has(t)) continue;
+    if (!parentsOf(t).every((p) => p.when !== "failure" && met.has(p.task_id))) continue;
+    ready.push(t);
+    met.add(t.id);
+  }
+  return ready;
+}
+
+/** Returns the steps that did not run because of a step, and can run once it is repaired. */
+export function dependentsOf(steps: Task[], repaired: Task): Task[] {
+  const ready = readyToRetry(steps, repaired);
+  const reached = new Set([repaired.id]);
+  return ready.filter((t) => parentsOf(t).some((p) => reached.has(p.task_id)) && reached.add(t.id));
 }
 
 const maxListed = 10;
