@@ -180,7 +180,7 @@ func TestFailures(t *testing.T) {
 		s.search(t, "Find a batch", "north")
 		s.gone(t, "south")
 		s.until(t, "the batch's outcome", `document.querySelector("tbody .state.is-failed")`)
-		s.see(t, "1 failed")
+		s.see(t, "1 dead letter")
 		s.picture(t, "failed-batches")
 
 		s.click(t, "north")

@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
@@ -69,5 +70,40 @@ func TestRepairRunsDependents(t *testing.T) {
 		s.visit(t, "#/workflows/"+receipt.WorkflowID)
 		s.see(t, "2 more steps are retrying.")
 	})
+	s.quiet(t)
+}
+
+func TestFailedBatchIsRepaired(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	callback := &client.NewTask{Args: client.Raw("report", nil), Options: []client.Option{client.Queue("import")}}
+	batch, err := s.client.Batches().Create(t.Context(), client.NewBatch{Name: "rows", OnSuccess: callback})
+	must(t, err)
+	call(t, http.MethodPost, s.url+"v1/tasks", "", `{"tasks": [{"batch_id": "`+batch.ID+`", "queue": "import"}]}`, "")
+	call(t, http.MethodPost, s.url+"v1/batches/"+batch.ID+":close", "", `{}`, "")
+	s.importDead(t, 100, 2, "not of this batch")
+	work := func(command string) { s.cli(t, "worker", "--queues", "import", "--max-tasks", "1", "--exec", command) }
+	retry := func() {
+		s.click(t, "Retry")
+		s.confirm(t, "Retry 1 task")
+		s.inState(t, "Done")
+		s.visit(t, "#/batches/"+batch.ID)
+	}
+	s.visit(t, "#/batches/"+batch.ID)
+	s.inState(t, "Running")
+
+	work("echo bad row >&2; exit 100")
+	s.see(t, "bad row")
+	s.gone(t, "not of this batch")
+	retry()
+	work("true")
+	s.until(t, "a pending callback", `document.querySelector("dd .is-pending")`)
+
+	work("echo no printer >&2; exit 100")
+	s.until(t, "a dead callback", `document.querySelector("dd .is-dead_letter")?.parentElement.innerText.includes("no printer")`)
+	s.inspect(t, "failed-batch")
+	retry()
+	work("true")
+	s.until(t, "a completed callback", `document.querySelector("dd .is-completed")`)
 	s.quiet(t)
 }

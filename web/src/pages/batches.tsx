@@ -1,17 +1,21 @@
-import { Ban, Boxes, Lock } from "lucide";
+import { Ban, Boxes, Lock, RotateCcw } from "lucide";
 import { post } from "../api";
 import { showTasks } from "../filter";
 import { count, duration, num, quote, word } from "../format";
 import { matchesWords, useListing } from "../listing";
+import { operate } from "../operate";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
 import type { Batch, BatchCallback, TaskState } from "../schema";
+import { lastError } from "../task/give-up";
+import { TaskState as StateOfTask } from "../task/state";
 import { ActionButton } from "../ui/action";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, State, Tag, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
 import { ListFooter, SearchField } from "../ui/listing";
 import { Share } from "../ui/share";
 import { Unavailable } from "../ui/unavailable";
+import { WhatFails } from "./dead-letters";
 
 const counts = (b: Batch) => ({
   waiting: num(b.waiting),
@@ -22,6 +26,9 @@ const counts = (b: Batch) => ({
   dead_letter: num(b.dead_letter),
 });
 
+/** A closed batch still has unfinished tasks. */
+const stateOf = (b: Batch) => b.outcome ?? (b.state === "closed" ? "running" : b.state);
+
 export function Batches({ route }: { route: Route }) {
   const id = route.path[1];
   return id ? <One id={id} /> : <All route={route} />;
@@ -29,7 +36,7 @@ export function Batches({ route }: { route: Route }) {
 
 function All({ route }: { route: Route }) {
   const query = route.query.get("q") ?? "";
-  const match = query ? (b: Batch) => matchesWords(query, b.name, b.id, b.outcome ?? b.state) : undefined;
+  const match = query ? (b: Batch) => matchesWords(query, b.name, b.id, stateOf(b)) : undefined;
   const { items, error, ...footer } = useListing("batches", (page) => page.batches, { match, reversed: true });
   return (
     <Page title="Batches" actions={<SearchField route={route} label="Find a batch" />}>
@@ -60,7 +67,7 @@ function All({ route }: { route: Route }) {
                       <a href={href(["batches", b.id])}>{b.name || b.id}</a>
                     </th>
                     <td>
-                      <State of={b.outcome ?? b.state} />
+                      <State of={stateOf(b)} />
                     </td>
                     <td>
                       <Share counts={counts(b)} total={num(b.total)} />
@@ -91,18 +98,28 @@ function One({ id }: { id: string }) {
   const b = data.batch;
   const members = `batch_id == ${quote(b.id)}`;
   const show = (state: TaskState) => showTasks({ state, where: [members] });
+  const callbacks = [b.on_success, b.on_death, b.on_complete].flatMap((c) => (c?.state === "enqueued" ? c.task_id : []));
+  const where = callbacks.length > 0 ? `${members} || id in ${JSON.stringify(callbacks)}` : members;
+  const hasDeadLetters = num(b.dead_letter) > 0 || Boolean(b.failed_task_id);
+  const retry = () =>
+    operate({ action: "retry", selection: { states: ["dead_letter"], where }, what: `the dead letters of ${b.name || "this batch"}` });
   const waiting = showTasks({ state: "", where: [members, `state in ["scheduled", "blocked", "pending"]`] });
   return (
     <Page
       above={<a href={href("batches")}>Batches</a>}
       title={
         <>
-          {b.name || b.id} <State of={b.outcome ?? b.state} />
+          {b.name || b.id} <State of={stateOf(b)} />
         </>
       }
       actions={
         (b.state !== "ended" || b.outcome === "failed") && (
           <>
+            {hasDeadLetters && (
+              <Button needs="StartOperation" queue="*" icon={RotateCcw} onClick={retry}>
+                Retry
+              </Button>
+            )}
             {b.state === "open" && (
               <ActionButton
                 needs="CloseBatch"
@@ -139,6 +156,7 @@ function One({ id }: { id: string }) {
       <div class="wide-share">
         <Share counts={counts(b)} total={num(b.total)} />
       </div>
+      {hasDeadLetters && <WhatFails where={where} />}
       <div class="columns panels">
         <Panel title="Tasks">
           <Facts>
@@ -185,8 +203,21 @@ function Callback({ name, of }: { name: string; of: BatchCallback | undefined })
   return (
     <Fact name={name}>
       {of.task_id ? <a href={href(["tasks", of.task_id])}>{of.kind || of.queue}</a> : of.kind || of.queue}{" "}
-      <Tag tone={of.error ? "bad" : ""}>{word(of.state)}</Tag>
+      {of.state === "enqueued" ? <CallbackTask id={of.task_id} /> : <Tag tone={of.error ? "bad" : ""}>{word(of.state)}</Tag>}
       {of.error && <div class="faint">{of.error.message}</div>}
     </Fact>
+  );
+}
+
+/** What became of a callback that was enqueued. */
+function CallbackTask({ id }: { id: string }) {
+  const { data, error } = useGet("tasks/{id}", { id, omit_payload: true }, { every: 2000 });
+  if (!data) return <Tag>{error ? "Enqueued; its outcome is unknown" : "Enqueued"}</Tag>;
+  const failure = data.task.state === "completed" ? undefined : lastError(data.task);
+  return (
+    <>
+      <StateOfTask task={data.task} />
+      {failure && <div class="error">{failure.summary ?? failure.message}</div>}
+    </>
   );
 }

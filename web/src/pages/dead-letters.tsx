@@ -115,13 +115,13 @@ export function DeadLetters({ route }: { route: Route }) {
   );
 }
 
-/** The most frequent causes, in one queue or in all. */
-export function WhatFails({ queue = "" }: { queue?: string }) {
-  const { data, error } = useGet("dead-letter-groups", { queue, limit: 3 }, { every: 5000 });
+/** The most frequent causes, in one queue or in all, of the dead letters that match an expression. */
+export function WhatFails({ queue = "", where = "" }: { queue?: string; where?: string }) {
+  const { data, error } = useGet("dead-letter-groups", { queue, where, limit: 3 }, { every: 5000 });
   if (data?.groups.length === 0) return null;
-  const filter = deadLetters({ path: [], query: new URLSearchParams() });
+  const filter = deadLetters({ path: [], query: new URLSearchParams({ where }) });
   return (
-    <Panel title="Top failures" flush actions={<a href={href("dead-letters", { queue })}>All causes</a>}>
+    <Panel title="Top failures" flush actions={<a href={href("dead-letters", { queue, where })}>All causes</a>}>
       {data ? <Causes of={data.groups} filter={filter} range={{ since: "", until: "" }} /> : <Pending error={error} rows={2} />}
     </Panel>
   );

@@ -1,4 +1,4 @@
-import { count, word } from "../format";
+import { count, plural, word } from "../format";
 import "./share.css";
 
 const order = ["completed", "running", "waiting", "dead_letter", "cancelled", "deleted"];
@@ -20,7 +20,7 @@ export function Share({ counts, total }: { counts: Record<string, number>; total
         {Boolean(counts.dead_letter) && (
           <>
             {" · "}
-            <span class="error unbroken">{count(counts.dead_letter)} failed</span>
+            <span class="error unbroken">{plural(counts.dead_letter ?? 0, "dead letter")}</span>
           </>
         )}
       </span>
