@@ -10,6 +10,7 @@ import type { Place } from "./place";
 import { useGet } from "./query";
 import { go, href } from "./route";
 import { commandOf } from "./schedule/draft";
+import { filterOrSearch, openOrSearch } from "./search-input";
 import { newTask } from "./task-form";
 import { taskID } from "./task-id";
 import { Combobox, type Option } from "./ui/combobox";
@@ -32,13 +33,14 @@ function Palette({ places, close }: { places: Place[]; close: () => void }) {
 
   const text = trim(typed);
   const position = (name: string) => name.toLowerCase().indexOf(text.toLowerCase());
-  const link = (icon: IconNode, label: string, value: string | undefined, url: string): Option => ({
+  const link = (icon: IconNode, label: string, value: string | undefined, to: string | (() => void)): Option => ({
     icon,
     label,
     value,
     run() {
       close();
-      go(url);
+      if (typeof to === "string") go(to);
+      else to();
     },
   });
   const group = (icon: IconNode, label: string, page: string, items: { name: string; id?: string }[] = []) =>
@@ -64,11 +66,12 @@ function Palette({ places, close }: { places: Place[]; close: () => void }) {
   // Enter opens a name that starts with the text, and otherwise searches.
   const leads = (o: Option) => position(o.value ?? o.label) <= 0 && !/^\d+$/.test(text);
   const id = text.startsWith("0") && taskID(text);
-  const filter = isExpression(text) ? { where: [text] } : { text: toSearchText(text) };
+  const search = () => go(showTasks({ text: toSearchText(text) }));
+  const filter = () => filterOrSearch(text, () => go(showTasks({ where: [text] })), search);
   const options = [
     ...named.filter(leads),
-    ...(id ? [link(Hash, "Open task", id, href(["tasks", id]))] : []),
-    ...(text ? [link(Search, "Search tasks for", text, showTasks(filter))] : []),
+    ...(id ? [link(Hash, "Open task", id, () => openOrSearch(id, search))] : []),
+    ...(text ? [link(Search, "Search tasks for", text, isExpression(text) ? filter : search)] : []),
     ...named.filter((o) => !leads(o)),
     ...(text && workflows?.next_cursor ? [link(Workflow, "Search all workflows for", text, href("workflows", { q: text }))] : []),
     ...(text && batches?.next_cursor ? [link(Boxes, "Search all batches for", text, href("batches", { q: text }))] : []),

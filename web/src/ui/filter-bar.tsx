@@ -5,7 +5,7 @@ import { quote } from "../format";
 import { useQueues } from "../listing";
 import { nameText, readName, trim } from "../name";
 import { useGet, usePoll } from "../query";
-import { go, href } from "../route";
+import { filterOrSearch, openOrSearch } from "../search-input";
 import { taskID } from "../task-id";
 import { searchPage } from "../task-search";
 import { Combobox, type Option } from "./combobox";
@@ -91,10 +91,10 @@ export function FilterBar({ filter: f, change }: { filter: Filter; change: (next
     ).map((queue) => ({ icon: Layers, label: "Queue", value: queue, run: () => change({ queue }) }));
     if (!text) return [...queueOptions, ...examples.map(expression)];
     const search = { icon: Search, label: "Search for", value: toSearchText(text), run: () => change({ text: toSearchText(text) }) };
-    if (isExpression(text)) return [expression(text), search];
+    if (isExpression(text)) return [{ ...expression(text), run: () => filterOrSearch(text, expression(text).run, search.run) }, search];
     const id = text.startsWith("0") && taskID(text);
     return [
-      ...(id ? [{ icon: Hash, label: "Open task", value: id, run: () => go(href(["tasks", id])) }] : []),
+      ...(id ? [{ icon: Hash, label: "Open task", value: id, run: () => openOrSearch(id, search.run) }] : []),
       search,
       ...(f.text
         ? [{ icon: Plus, label: "Add to the search", value: text, run: () => change({ text: `${f.text} ${search.value}` }) }]
