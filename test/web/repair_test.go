@@ -3,10 +3,12 @@ package web
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/worker"
 )
 
 func TestRepairRunsDependents(t *testing.T) {
@@ -105,5 +107,52 @@ func TestFailedBatchIsRepaired(t *testing.T) {
 	retry()
 	work("true")
 	s.until(t, "a completed callback", `document.querySelector("dd .is-completed")`)
+	s.quiet(t)
+}
+
+func TestEditAndExportFinishTheJob(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	const payloads = "r.tasks.map((t) => atob(t.payload)).sort().join(' ')"
+
+	t.Run("different values become empty", func(t *testing.T) {
+		for _, payload := range []string{`{"cc":"a","to":"x"}`, `{"cc":"b","to":"y"}`} {
+			s.cli(t, "enqueue", "mail", "--payload", payload)
+		}
+		s.changeAll(t, "queue=mail", "Edit")
+		s.fill(t, "to", "z\b")
+		s.click(t, "Keep the different values")
+		s.click(t, "Make all empty")
+		s.inspect(t, "edit-empty")
+		s.confirm(t, "Edit 2 tasks")
+		s.closed(t)
+		s.expectAPI(t, "tasks?queue=mail", payloads, `{"cc":"","to":"x"} {"cc":"","to":"y"}`)
+	})
+
+	t.Run("plain text", func(t *testing.T) {
+		id := strings.TrimSpace(s.cli(t, "enqueue", "text", "--raw", "--payload", "say hello", "--delay", "1h"))
+		s.fresh(t, "#/tasks/"+id)
+		s.click(t, "Edit")
+		s.fill(t, "Whole payload", `say "bye"`)
+		s.confirm(t, "Edit 1 task")
+		s.closed(t)
+		s.expectAPI(t, "tasks?queue=text&states=scheduled", payloads, `say "bye"`)
+	})
+
+	t.Run("an export leaves out a task with steps", func(t *testing.T) {
+		startWorker(t, s.client, worker.Config{Queues: map[string]int{"durable": 1}}, handlers{"trial": trial})
+		s.fresh(t, "#/")
+		id := s.startDurable(t, "trial")
+		s.inState(t, "Sleeping")
+		enqueueDelayed(t, s.url, "", "durable", 2)
+		s.visit(t, "#/tasks?queue=durable")
+		s.click(t, "Export")
+		s.until(t, "the task's ID", `document.querySelector("dialog")?.innerText.includes(`+quote(id)+`)`)
+		s.click(t, "Leave out 1 task")
+		s.inspect(t, "export-leave-out")
+		if file := s.download(t, "Download 2 tasks"); strings.Count(file, "\n") != 2 || strings.Contains(file, id) {
+			t.Errorf("want the two other tasks, got:\n%s", file)
+		}
+	})
 	s.quiet(t)
 }

@@ -8,6 +8,7 @@ import { keepsWaiting } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import { conflict, overwrites } from "../ui/edit";
 import { Field } from "../ui/field";
+import { isJSON } from "../viewer/json";
 import { EditPreview } from "./edit-preview";
 import {
   editedJSON,
@@ -30,9 +31,12 @@ export const editTasks = (target: Target) => show((close) => <EditTasks target={
 
 const maxFields = 30;
 
+/** A payload that is text but not JSON is edited as if it were one JSON string. */
 function parse(task: Task) {
-  const text = decodeExactly(task.payload) ?? "";
-  return { task, text, leaves: leavesOf(text) };
+  const stored = decodeExactly(task.payload);
+  const isPlain = stored !== null && !task.redacted && !isJSON(stored.replace(/^\ufeff/, ""));
+  const text = isPlain ? JSON.stringify(stored) : (stored ?? "");
+  return { task, text, isPlain, leaves: isPlain ? [{ path: "Whole payload", offset: 0, json: text }] : leavesOf(text) };
 }
 
 type Parsed = ReturnType<typeof parse>;
@@ -77,7 +81,10 @@ export function EditTasks(dialog: DialogProps) {
     // The tasks are read again, so that the edit keeps what others have changed since the dialog opened.
     const current = parentsFirst(unchanged(shown, await loadTarget(target, loaded.reading, signal))).map(parse);
     checkConflicts(parsed, current, edit);
-    const all = changes(current, edit).map((p) => ({ ...p.task, payload: encode(replace(p.text, p.replacements)) }));
+    const all = changes(current, edit).map((p) => {
+      const edited = replace(p.text, p.replacements);
+      return { ...p.task, payload: encode(p.isPlain ? JSON.parse(edited) : edited) };
+    });
     const guard = retry && { keep_dependencies: true, unfinished_only: true };
     return inChunks(
       all,
@@ -114,7 +121,7 @@ export function EditTasks(dialog: DialogProps) {
     >
       {unreadable > 0 && (
         <p>
-          {plural(unreadable, "payload is", "payloads are")} encrypted or not JSON, and cannot be edited here. For encrypted payloads, use{" "}
+          {plural(unreadable, "payload is", "payloads are")} encrypted or binary, and cannot be edited here. For encrypted payloads, use{" "}
           <code>rowlock dlq retry --edit</code>.
         </p>
       )}
@@ -131,7 +138,7 @@ export function EditTasks(dialog: DialogProps) {
             <FieldEditor key={field.path} field={field} typed={typed.get(field.path)} type={(text) => type(field, text)} />
           ))}
       </div>
-      {fields.length > 0 && (
+      {parsed.some((p) => p.leaves.length > 0 && !p.isPlain) && (
         <details class="add-field">
           <summary>Add a field</summary>
           <Field
@@ -176,14 +183,25 @@ function FieldEditor({ field, typed, type }: FieldProps) {
   const varies = field.values.length > 1;
   const initial = varies ? "" : first;
   const multiline = useMemo(() => field.values.some((value) => /[\r\n]/.test(value)), [field]);
+  // An empty field does not say whether different values are kept or become empty.
+  const hint = (
+    <>
+      {typed !== undefined && <TypeRemark field={field} typed={typed} />}{" "}
+      {varies && (field.isText || typed !== undefined) && (
+        <button type="button" class="link" onClick={() => type(typed === undefined ? "" : undefined)}>
+          <u>{typed === undefined ? "Make all empty" : "Keep the different values"}</u>
+        </button>
+      )}
+    </>
+  );
   return (
-    <Field label={field.path} hint={typed !== undefined && <TypeRemark field={field} typed={typed} />}>
+    <Field label={field.path} hint={(varies || typed !== undefined) && hint}>
       <ValueInput
         value={typed ?? initial}
-        change={(text) => type(text === initial ? undefined : text)}
+        change={(text) => type(text === initial && !varies ? undefined : text)}
         multiline={multiline}
         changed={typed !== undefined}
-        placeholder={varies ? `${count(field.values.length)} different values, such as ${first.slice(0, 40)}` : ""}
+        placeholder={typed === "" ? "Empty" : varies ? `${count(field.values.length)} different values, such as ${first.slice(0, 40)}` : ""}
       />
     </Field>
   );

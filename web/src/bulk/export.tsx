@@ -1,5 +1,6 @@
 // Exports tasks as JSON lines, in the format of 'rowlock task export'.
 
+import { useState } from "preact/hooks";
 import { saveFile } from "../download";
 import { states } from "../filter";
 import { decode, encode, plural } from "../format";
@@ -7,7 +8,7 @@ import type { Task } from "../schema";
 import { taskOptions } from "../task-options";
 import { Form, show } from "../ui/dialog";
 import { isJSON } from "../viewer/json";
-import type { Target } from "./target";
+import { idsOf, type Target } from "./target";
 import { type DialogProps, TargetSummary, useTarget } from "./target-form";
 
 /** The fields of a record, apart from the options, errors, payload and result. An import rejects unknown fields. */
@@ -34,34 +35,49 @@ export function exportLine(t: Task): string {
   return `${JSON.stringify(record).slice(0, -1)}${bytesMember("payload", t.payload)}${bytesMember("result", t.result)}}\n`;
 }
 
-/** Returns why an export of the tasks would be incomplete, if it would. */
-export function exportRefusal(tasks: Task[]): string | undefined {
-  if (tasks.some((t) => t.redacted)) return "An export includes payloads, so it requires the reader role.";
-  if (tasks.some((t) => t.journal)) return "Some tasks have recorded steps. To export them with their steps, use 'rowlock task export'.";
-  return undefined;
+/** Returns why an export of a task would be incomplete, if it would. */
+export function exportRefusal(t: Task): string | undefined {
+  if (t.redacted) return "An export includes payloads, so it requires the reader role.";
+  return t.journal ? "To export a task with its recorded steps, use 'rowlock task export'." : undefined;
 }
+
+const namedTasks = 5;
 
 export const exportTasks = (target: Target) => show((close) => <Export target={target} close={close} />);
 
 function Export({ target, close }: DialogProps) {
   const loaded = useTarget(target, { states, payloads: true, same: () => true });
-  const tasks = loaded.data;
-  const refusal = tasks && exportRefusal(tasks);
+  const [leaveOut, setLeaveOut] = useState(false);
+  const refused = loaded.data?.filter(exportRefusal) ?? [];
+  const tasks = leaveOut ? loaded.data?.filter((t) => !exportRefusal(t)) : loaded.data;
   const run = async () => {
     const lines = [...(tasks ?? [])].sort((a, b) => (a.id < b.id ? -1 : 1)).map(exportLine); // dependencies come first
     saveFile("tasks.jsonl", new Blob(lines, { type: "application/jsonl" }));
   };
   const action = tasks?.length ? `Download ${plural(tasks.length, "task")}` : "Download";
   return (
-    <Form title="Export tasks" action={action} blocked={!tasks?.length || Boolean(refusal)} close={close} run={run}>
+    <Form title="Export tasks" action={action} blocked={!tasks?.length || (refused.length > 0 && !leaveOut)} close={close} run={run}>
       <TargetSummary of={loaded} tasks={tasks ?? []} />
-      {refusal ? (
-        <p class="error">{refusal}</p>
-      ) : (
-        <p>
-          The file has one task per line, with its payload and errors. <code>rowlock backup import</code> restores it.
+      {[...new Set(refused.map(exportRefusal))].map((refusal) => (
+        <p key={refusal} class="error">
+          {refusal}
         </p>
+      ))}
+      {refused.length > 0 && (
+        <label class="check">
+          <input type="checkbox" checked={leaveOut} onChange={(e) => setLeaveOut(e.currentTarget.checked)} />
+          <span>
+            Leave out {plural(refused.length, "task")}
+            <small>
+              {idsOf(refused.slice(0, namedTasks)).join(", ")}
+              {refused.length > namedTasks && " and others"}
+            </small>
+          </span>
+        </label>
       )}
+      <p>
+        The file has one task per line, with its payload and errors. <code>rowlock backup import</code> restores it.
+      </p>
     </Form>
   );
 }

@@ -24,6 +24,6 @@ test("an export line preserves any payload", () => {
 });
 
 test("an export that would lose payloads or steps is refused", () => {
-  const refusals = [{}, { redacted: true }, { journal: { total: 1 } }].map((t) => exportRefusal([t as Task]));
+  const refusals = [{}, { redacted: true }, { journal: { total: 1 } }].map((t) => exportRefusal(t as Task));
   expect(refusals).toEqual([undefined, expect.stringContaining("payloads"), expect.stringContaining("steps")]);
 });
