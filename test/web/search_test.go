@@ -323,6 +323,19 @@ func TestOnCall(t *testing.T) {
 	s.quiet(t)
 }
 
+// failNext leases a task of the queue "mail", fails it permanently, and returns its ID.
+func failNext(t *testing.T, b *browser, root string) string {
+	t.Helper()
+	return ask[string](t, b, `(async () => {
+		const post = (path, body) => fetch("v1/" + path, {method: "POST", body: JSON.stringify(body),
+			headers: {"Authorization": `+quote("Bearer "+root)+`, "Content-Type": "application/json"}}).then((r) => r.json());
+		const {session_id} = await post("sessions", {worker: {worker_id: "w", queues: [{queue: "mail"}]}});
+		const {tasks: [{id, token}]} = await post("sessions/" + session_id + ":lease", {wait_seconds: 30, max_tasks: 1});
+		await post("tasks/" + id + ":fail", {token, failure: {message: "no route", permanent: true}});
+		return id;
+	})()`)
+}
+
 // A stopped operation names who started it and shows the task that failed again.
 func TestStoppedOperation(t *testing.T) {
 	address, root := secured(t)
@@ -333,23 +346,13 @@ func TestStoppedOperation(t *testing.T) {
 	b.do(t, chromedp.Navigate(address+"#/dead-letters"))
 	b.fill(t, "Token", token+kb.Enter)
 	b.see(t, "No dead letters")
-	failNext := func() (id string) {
-		return ask[string](t, b, `(async () => {
-			const post = (path, body) => fetch("v1/" + path, {method: "POST", body: JSON.stringify(body),
-				headers: {"Authorization": `+quote("Bearer "+root)+`, "Content-Type": "application/json"}}).then((r) => r.json());
-			const {session_id} = await post("sessions", {worker: {worker_id: "w", queues: [{queue: "mail"}]}});
-			const {tasks: [{id, token}]} = await post("sessions/" + session_id + ":lease", {wait_seconds: 30, max_tasks: 1});
-			await post("tasks/" + id + ":fail", {token, failure: {message: "no route", permanent: true}});
-			return id;
-		})()`)
-	}
-	failNext()
-	failNext()
+	failNext(t, b, root)
+	failNext(t, b, root)
 	b.see(t, "2 tasks with 1 cause")
 	b.click(t, "Retry all")
 	b.confirm(t, "Retry 2 tasks")
 	b.see(t, "ann (dashboard)")
-	id := failNext()
+	id := failNext(t, b, root)
 	b.see(t, "the canary task failed again")
 	b.until(t, "the task that failed again", `[...document.querySelectorAll(".few tbody small")].map((e) => e.innerText).join() === `+quote(id))
 	b.accessible(t)

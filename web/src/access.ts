@@ -36,15 +36,12 @@ export const isAdmin = () => may("ListTokens", "*");
 /** Whether these grants make their holder such an admin. */
 export const makesAdmin = (grants: Grant[]) => grants.some((g) => allows(g, "ListTokens") && coversAll(g));
 
-/** Whether the user may see only some queues. */
-export const isScoped = () => Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some(coversAll));
-
-/** Whether the server hides workers that serve any queue outside the user's grants. Enqueuers and workers cannot list workers. */
-export const hidesWorkers = () =>
+/** Whether the user may see only some queues. The server then also hides the workers that serve any other queue. */
+export const isScoped = () =>
   Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some((g) => observes(g) && coversAll(g)));
 
 /** The queue patterns to which the user is limited. It is empty if the user may see all queues. */
-export const scope = () => (isScoped() ? [...new Set(known?.grants.flatMap((g) => g.queues))] : []);
+export const scope = () => (isScoped() ? [...new Set(known?.grants.flatMap((g) => (observes(g) ? g.queues : [])))] : []);
 
 /** Returns the name of a queue for which the user may call a method. */
 export function anyQueue(method: Method): string {

@@ -14,7 +14,7 @@ import { Button, Empty, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
 import { note } from "../ui/notes";
 import { Tabs } from "../ui/tabs";
-import { Audit } from "./audit";
+import { Audit, onlyUser } from "./audit";
 import "./access.css";
 
 const tabs = [
@@ -94,7 +94,7 @@ function Row({ of: t, own }: { of: Token; own: boolean }) {
   return (
     <tr>
       <th scope="row">
-        <a href={href(["access", "audit"], { who: t.name })} title={`Audit log of ${t.name}`}>
+        <a href={href(["access", "audit"], { who: t.group ? t.name : onlyUser(t.name) })} title={`Audit log of ${t.name}`}>
           {t.name}
         </a>{" "}
         {own && <Tag tone="accent">You</Tag>}

@@ -32,11 +32,18 @@ const read = ({ query }: Route): AuditFilter => ({
   since: spans.some(([id]) => id === query.get("since")) ? (query.get("since") ?? "") : "",
 });
 
-const page = (s: AuditFilter, before: string, signal?: AbortSignal) => {
+/** Returns the filter for exactly one user. Without the quotes, it would match part of a name. */
+export const onlyUser = (name: string) => `"${name}"`;
+
+/** Returns the next records, which are none only at the end of the log. The server cannot compare whole names. */
+async function page(s: AuditFilter, before: string, signal?: AbortSignal): Promise<AuditPage> {
   const seconds = spans.find(([id]) => id === s.since)?.[2];
   const since = seconds ? new Date(Date.now() - seconds * 1000).toISOString() : "";
-  return get("audit", { ...s, since, before, limit: 100 }, signal);
-};
+  const exact = /^"(.*)"$/s.exec(s.who)?.[1];
+  const { records: all, next } = await get("audit", { ...s, who: exact ?? s.who, since, before, limit: 100 }, signal);
+  const records = all.filter((r) => exact === undefined || r.who === exact);
+  return records.length > 0 || next === "0" ? { records, next } : page(s, next, signal);
+}
 
 export function Audit({ route }: { route: Route }) {
   const filter = read(route);
@@ -118,7 +125,7 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
                       type="button"
                       class="link"
                       title={`Show only ${r.who || "anonymous users"}`}
-                      onClick={() => setFilter({ who: r.who })}
+                      onClick={() => setFilter({ who: onlyUser(r.who) })}
                     >
                       {r.who || "–"}
                     </button>{" "}

@@ -21,6 +21,9 @@ export function Operations({ route }: { route: Route }) {
 
 const ended = (o: Operation) => o.state !== "running" && o.state !== "waiting_canary";
 
+/** A filter can quote payloads, so the server hides it from a viewer. */
+const visibleFilter = ({ selection: { where = "" } }: Operation) => (where === "[redacted]" ? "" : where);
+
 function scope({ selection: s }: Operation): string {
   const states = s.states?.length ? s.states.map((state) => word(state).toLowerCase()).join(", ") : "all tasks";
   return [states, s.kind && `of kind ${s.kind}`, s.queue && `in ${s.queue}`, s.where && `where ${s.where}`].filter(Boolean).join(" ");
@@ -166,10 +169,10 @@ function OperationPage({ id }: { id: string }) {
                   queue: o.selection.queue ?? "",
                   kind: o.selection.kind ?? "",
                   state: o.selection.states?.length === 1 ? o.selection.states[0] : "",
-                  where: o.selection.where ? [o.selection.where] : [],
+                  where: [visibleFilter(o)].filter(Boolean),
                 })}
               >
-                Show the tasks
+                {o.selection.where && !visibleFilter(o) ? "Show the tasks, without the hidden filter" : "Show the tasks"}
               </a>
             </Fact>
           </Facts>
@@ -192,7 +195,8 @@ function OperationPage({ id }: { id: string }) {
 
 /** The selected tasks that have failed since the operation started. The server does not keep the IDs of a canary. */
 function FailedAgain({ of: o }: { of: Operation }) {
-  const { queue, kind, where = "" } = o.selection;
+  const { queue, kind } = o.selection;
+  const where = visibleFilter(o);
   const start = `timestamp(${quote(o.started_at ?? "")})`;
   const retried = `enqueued_at < ${start} && failed_at >= ${start}`;
   const { data, error } = usePoll(

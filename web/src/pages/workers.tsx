@@ -1,6 +1,6 @@
 import { Cpu, LogOut, PlugZap } from "lucide";
 import { useState } from "preact/hooks";
-import { hidesWorkers } from "../access";
+import { isScoped } from "../access";
 import { post } from "../api";
 import { filterURL, showTasks } from "../filter";
 import { count, duration, num, plural } from "../format";
@@ -128,7 +128,7 @@ function All({ route }: { route: Route }) {
               Attempts are counted since a worker connected or the leader changed. The earliest count began <When at={countedSince} />.
             </p>
           )}
-          {hidesWorkers() && <p class="none">{hidden}</p>}
+          {isScoped() && <p class="none">{hidden}</p>}
         </Panel>
       )}
       {shown.length < all.length && <ListFooter showMore={() => setLimit(limit + pageSize)} />}
@@ -139,10 +139,10 @@ function All({ route }: { route: Route }) {
 }
 
 function NoWorkers({ searched }: { searched: boolean }) {
-  if (searched || hidesWorkers())
+  if (searched || isScoped())
     return (
       <Empty icon={Cpu} title={searched ? "No connected workers match" : "No workers are visible"}>
-        {hidesWorkers() && <p>{hidden}</p>}
+        {isScoped() && <p>{hidden}</p>}
       </Empty>
     );
   return (

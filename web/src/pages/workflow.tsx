@@ -1,5 +1,5 @@
 import { Ban, Pencil, RotateCcw } from "lucide";
-import { isScoped } from "../access";
+import { may } from "../access";
 import { get, post } from "../api";
 import { finished } from "../filter";
 import { duration, plural, quote, word } from "../format";
@@ -95,7 +95,7 @@ export function WorkflowPage({ id, route }: { id: string; route: Route }) {
 function Actions({ workflow: w, steps }: { workflow: Workflow; steps: Task[] }) {
   // An operation covers one queue or all, and a limited token may not start one for all.
   const queues = new Set(steps.filter((t) => t.state === "dead_letter").map((t) => t.queue));
-  const [queue = ""] = isScoped() && queues.size === 1 ? queues : [];
+  const [queue = ""] = !may("StartOperation", "*") && queues.size === 1 ? queues : [];
   const retry = () =>
     operate({
       action: "retry",

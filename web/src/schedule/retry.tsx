@@ -1,7 +1,7 @@
 // The button that retries a schedule's failed runs. Unlike a trigger, a retry keeps the time of the run's tick.
 
 import { RotateCcw } from "lucide";
-import { isScoped } from "../access";
+import { may } from "../access";
 import { get } from "../api";
 import { num, plural, quote } from "../format";
 import { Explanation } from "../health/verdict";
@@ -61,7 +61,7 @@ function tasksOf(run: Run) {
 /** An operation covers one queue or all, and a limited token may not start one for all. */
 function queueOf(tasks: ({ queue: string } | undefined)[]) {
   const queues = new Set(tasks.map((t) => t?.queue));
-  const [queue = ""] = isScoped() && queues.size === 1 ? queues : [];
+  const [queue = ""] = !may("StartOperation", "*") && queues.size === 1 ? queues : [];
   return queue;
 }
 
