@@ -1,6 +1,7 @@
 // The dialog for a queue's most common settings. The command line has all of them.
 
 import { get, put } from "./api";
+import { duration } from "./format";
 import { draftOf, joinRate, rateSettings } from "./keys/rate";
 import { RateFields } from "./keys/rate-fields";
 import type { Queue } from "./schema";
@@ -19,7 +20,7 @@ const fieldsOf = ({ settings: s }: Queue) => ({
   max_running: numberText(s.max_running),
   max_attempts: numberText(s.max_attempts),
   timeout_seconds: numberText(s.timeout_seconds),
-  hours: numberText(s.retention_seconds, 3600),
+  hours: numberText(Number((s.retention_seconds / 3600).toFixed(4))), // an unchanged field is not saved, so it can be rounded
   fairness: s.fairness ?? "turns",
   begun: s.begun_first ? "first" : "in order",
   breaker: s.breaker ?? "off",
@@ -54,7 +55,14 @@ function QueueForm({ queue, close }: { queue: Queue; close: () => void }) {
       <RateFields values={values} bind={bind} otherwise="unlimited" />
       <div class="columns">
         <NumberField label="Attempt timeout (seconds)" name="timeout_seconds" hint="Default: none" fractions {...bind("timeout_seconds")} />
-        <NumberField label="Retention (hours)" name="retention_seconds" scale={3600} hint="Default: 24" fractions {...bind("hours")} />
+        <NumberField
+          label="Retention (hours)"
+          name="retention_seconds"
+          scale={3600}
+          hint={Number(values.hours) > 0 ? duration(Number(values.hours) * 3600) : "Default: 24"}
+          fractions
+          {...bind("hours")}
+        />
       </div>
       <div class="columns">
         <SelectField label="Fairness" name="fairness" hint="A queue with a rate keeps turns" options={fairness} {...bind("fairness")} />

@@ -22,7 +22,7 @@ interface RowProps {
   task: Task;
   /** Whether to show the queue. */
   queue?: boolean;
-  /** Why the pending tasks of its queue do not start. */
+  /** Why it does not start, if it is pending. */
   held?: string;
   focused?: () => unknown;
   /** Leading cells. */

@@ -8,7 +8,7 @@ import { nameText, readName } from "../name";
 import { useGet, usePoll } from "../query";
 import { changeQueue } from "../queue/change";
 import { href } from "../route";
-import type { Breaker, Hold, HoldTarget, ListKeysResponse } from "../schema";
+import type { Breaker, Hold, HoldTarget, ListKeysResponse, Task } from "../schema";
 import { ActionButton } from "../ui/action";
 import { Tag, Warning, When } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
@@ -122,6 +122,16 @@ export function LiftButton({ queue, of: { target, hold, breaker } }: { queue: st
       {breaker ? `Lift ${ended}` : "Lift"}
     </ActionButton>
   );
+}
+
+/** Returns a function that says whether a hold keeps a pending task from starting. It knows up to 1,000 held keys of each queue. */
+export function useIsHeld(queues: string[]): (task: Task) => boolean {
+  const read = async (name: string, signal: AbortSignal) =>
+    [name, holdsOf(await get("queues/{name}/keys", { name, only: "held", limit: 1000 }, signal))] as const;
+  const { data } = usePoll(queues.length > 0 ? ["holds", queues] : null, (signal) => Promise.all(queues.map((name) => read(name, signal))));
+  const holds = new Map(data);
+  return (t) =>
+    holds.get(t.queue)?.some(({ target }) => target.whole_queue || target.kind === t.kind || target.fair_key === t.fair_key) ?? false;
 }
 
 const namedHolds = 5;

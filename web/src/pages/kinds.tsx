@@ -1,14 +1,12 @@
-import { useState } from "preact/hooks";
 import { tasksInRange } from "../activity/data";
 import { GroupTable } from "../activity/groups";
 import { spanParameter } from "../activity/range";
 import { RangeTabs, useRange } from "../activity/range-tabs";
 import { ActivitySection } from "../activity/section";
-import { trim } from "../name";
 import { href, type Route } from "../route";
 import { dayTime } from "../time";
 import { Page, Panel } from "../ui/basics";
-import { setParams } from "../ui/listing";
+import { SearchField, setParams } from "../ui/listing";
 import { Tabs } from "../ui/tabs";
 import "./kinds.css";
 
@@ -25,19 +23,18 @@ export function Kinds({ route }: { route: Route }) {
 function AllKinds({ route }: { route: Route }) {
   const range = useRange();
   const by = route.query.get("by") === "queue" ? "queue" : "kind";
-  const [filter, setFilter] = useState("");
   return (
     <Page title="Kinds" actions={<RangeTabs range={range} />}>
       <div class="kinds-bar">
         <Tabs label="Grouping" of={groupings} at={by} choose={(id) => setParams(route, { by: id === "kind" ? "" : id })} />
-        <input type="search" aria-label="Filter by name" placeholder="Filter by name" onInput={(e) => setFilter(e.currentTarget.value)} />
+        <SearchField route={route} label="Filter by name" />
       </div>
       <Panel
         title={range.id === "night" ? `${dayTime(range.from)} to ${range.live ? "now" : dayTime(range.to)}` : `Last ${range.name}`}
         flush
         actions={<a href={tasksInRange("failed", {}, range)}>Failed tasks</a>}
       >
-        <GroupTable range={range} subject={{}} by={by} filter={trim(filter)} />
+        <GroupTable range={range} subject={{}} by={by} filter={route.query.get("q") ?? ""} />
       </Panel>
     </Page>
   );

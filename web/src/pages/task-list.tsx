@@ -7,9 +7,11 @@ import { BulkBar } from "../bulk/bar";
 import { Choice } from "../bulk/choice";
 import { type Filter, finished, needsScan, payloadValue, searchParams, showTasks } from "../filter";
 import { count, num, plural } from "../format";
+import { useIsHeld } from "../keys/hold";
 import { useGet } from "../query";
+import { holds } from "../queue-marks";
 import { go, href } from "../route";
-import type { Task } from "../schema";
+import type { Queue, Task } from "../schema";
 import { TaskRow } from "../task-rows";
 import { sortTasks, type TaskSearch, useTaskSearch } from "../task-search";
 import { dateTime } from "../time";
@@ -26,8 +28,7 @@ const sortedRows = 1000;
 interface Props {
   filter: Filter;
   range: Range;
-  /** Why each queue's pending tasks do not start. */
-  held: Map<string, string>;
+  queues: Map<string, Queue>;
   choice: Choice;
   choose: (choice: Choice) => void;
 }
@@ -150,7 +151,7 @@ interface TableProps extends Props {
   search: TaskSearch;
 }
 
-function Table({ filter, held, rows, search, choice, choose }: TableProps) {
+function Table({ filter, queues, rows, search, choice, choose }: TableProps) {
   const body = useRef<HTMLTableSectionElement>(null);
   const [margin, setMargin] = useState(0);
   useLayoutEffect(() => setMargin(Math.round((body.current?.getBoundingClientRect().top ?? 0) + scrollY)));
@@ -160,6 +161,10 @@ function Table({ filter, held, rows, search, choice, choose }: TableProps) {
   useEffect(() => {
     if (nearEnd && !filter.sort && !search.error) search.extend(rows.length + 1);
   }, [nearEnd, rows.length]);
+
+  const pendingIn = new Set(rows.filter((t) => t.state === "pending").map((t) => t.queue));
+  const isHeld = useIsHeld([...pendingIn].filter((name) => num(queues.get(name)?.held) > 0));
+  const whyPending = (t: Task, queue: Queue | undefined) => (isHeld(t) ? "Held" : queue && holds(queue));
 
   const toggle = (row: Task) => choose(choice.mark([row], !choice.has(row)));
   const current = useRef(-1); // the row that the keys act on
@@ -228,7 +233,7 @@ function Table({ filter, held, rows, search, choice, choose }: TableProps) {
                 <TaskRow
                   key={t.id}
                   task={t}
-                  held={held.get(t.queue)}
+                  held={whyPending(t, queues.get(t.queue))}
                   class={choice.has(t) ? "selected" : ""}
                   aria-rowindex={index + 1}
                   focused={() => {

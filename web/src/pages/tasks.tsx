@@ -8,7 +8,6 @@ import { type Filter, finished, needsScan, readFilter, searchParams, selection, 
 import { count, num, word } from "../format";
 import { useQueues } from "../listing";
 import { useGet } from "../query";
-import { holds } from "../queue-marks";
 import { go, type Route } from "../route";
 import type { Queue } from "../schema";
 import { newTask } from "../task-form";
@@ -62,14 +61,7 @@ export function Tasks({ route }: { route: Route }) {
           of={["" as const, ...states].map((s) => ({ id: s, name: s ? word(s) : "All", count: counts[s] }))}
         />
       </div>
-      <TaskList
-        key={list}
-        filter={filter}
-        range={range}
-        choice={choice}
-        choose={choose}
-        held={new Map(queues?.map((q) => [q.name, holds(q)]))}
-      >
+      <TaskList key={list} filter={filter} range={range} choice={choice} choose={choose} queues={new Map(queues?.map((q) => [q.name, q]))}>
         <RangePicker filter={filter} range={range} change={change} events />
       </TaskList>
     </Page>

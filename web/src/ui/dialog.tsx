@@ -144,7 +144,7 @@ export function Form({ title, action, danger, blocked, close, run, done, refused
       )}
       {mutation.mayApplyTwice && <Warning>Your earlier attempt may have succeeded. Submitting this form is a separate request.</Warning>}
       <footer>
-        <Button onClick={close}>Cancel</Button>
+        <Button onClick={close}>{action.startsWith("Cancel") ? "Close" : "Cancel"}</Button>
         <Button
           type="submit"
           look={danger ? "danger" : "main"}

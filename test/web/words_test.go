@@ -1,0 +1,56 @@
+package web
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+)
+
+func TestWordsAndControls(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	for _, key := range []string{"acme", "other"} {
+		s.cli(t, "enqueue", "mail", "--kind", "for-"+key, "--fair-key", key)
+	}
+
+	t.Run("a held task's row", func(t *testing.T) {
+		call(t, http.MethodPost, s.url+"v1/queues/mail:hold", "", `{"target": {"fair_key": "acme"}}`, "")
+		s.visit(t, "#/tasks")
+		s.until(t, "one held task", `[...document.querySelectorAll("tbody tr")].filter((r) => r.innerText.includes("Held"))
+			.map((r) => r.querySelector("a").innerText).join() === "for-acme"`)
+	})
+
+	t.Run("only one button says Cancel", func(t *testing.T) {
+		s.changeAll(t, "queue=mail", "Cancel")
+		s.until(t, "the buttons", `[...document.querySelectorAll("dialog footer button")].map((b) => b.innerText).join() === "Close,Cancel 2 tasks"`)
+	})
+
+	t.Run("a retention of 100 seconds", func(t *testing.T) {
+		s.cli(t, "queue", "set", "mail", "--retention", "100s")
+		s.fresh(t, "#/queues/mail")
+		s.click(t, "Settings")
+		s.until(t, "a short number", `[...document.querySelectorAll("dialog input")].some((i) => i.value === "0.0278")`)
+		s.fill(t, "Concurrency limit", "7")
+		s.confirm(t, "Save")
+		s.closed(t)
+		s.expectAPI(t, "queues/mail", "r.queue.settings.retention_seconds", "100")
+	})
+
+	t.Run("Back keeps the filter of kinds", func(t *testing.T) {
+		s.fresh(t, "#/kinds")
+		s.search(t, "Filter by name", "acme")
+		s.until(t, "the filter in the URL", `location.hash.includes("acme")`)
+		s.visit(t, "#/queues")
+		ask[chromedp.Void](t, s.browser, "history.back()")
+		s.until(t, "the filter", `document.querySelector('[aria-label="Filter by name"]')?.value === "acme"`)
+	})
+
+	t.Run("the zoom buttons cover no step", func(t *testing.T) {
+		s.visit(t, "#/workflows/"+s.newOrder(t, "orders").charge)
+		s.until(t, "buttons above the graph", `document.querySelector(".zoom")?.getBoundingClientRect().bottom <=
+			document.querySelector(".canvas")?.getBoundingClientRect().top`)
+		s.inspect(t, "graph-buttons")
+	})
+	s.quiet(t)
+}
