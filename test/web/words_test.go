@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 )
 
 func TestWordsAndControls(t *testing.T) {
@@ -51,6 +52,24 @@ func TestWordsAndControls(t *testing.T) {
 		s.until(t, "buttons above the graph", `document.querySelector(".zoom")?.getBoundingClientRect().bottom <=
 			document.querySelector(".canvas")?.getBoundingClientRect().top`)
 		s.inspect(t, "graph-buttons")
+	})
+
+	t.Run("pausing by keyboard keeps the focus", func(t *testing.T) {
+		s.fresh(t, "#/queues/mail")
+		ask[chromedp.Void](t, s.browser, `document.querySelector(".actions .button").focus()`)
+		s.press(t, kb.Enter)
+		s.until(t, "the dialog's field", `document.activeElement.matches("dialog input")`)
+		s.press(t, kb.Enter)
+		s.until(t, "the focus on Resume", `document.activeElement.innerText === "Resume"`)
+		s.press(t, kb.Enter)
+		s.until(t, "the focus on Pause", `document.activeElement.innerText === "Pause"`)
+	})
+
+	t.Run("a search finds workers by their marks", func(t *testing.T) {
+		openSession(t, s.url, "", "w1", "idle", 300)
+		call(t, http.MethodPost, s.url+"v1/workers/"+openSession(t, s.url, "", "w2", "idle", 300)+":drain", "", "{}", "")
+		s.visit(t, "#/workers?q=draining")
+		s.until(t, "only w2", `[...document.querySelectorAll("tbody th a")].map((a) => a.innerText).join() === "w2"`)
 	})
 	s.quiet(t)
 }

@@ -71,12 +71,21 @@ function trouble(w: Worker): number {
 
 const lostPageSize = 20;
 
+/** The marks that a search finds. The server searches only what a worker says about itself. */
+const marks = new Map<string, (w: Worker) => unknown>([
+  ["paused", (w) => w.paused_reason],
+  ["draining", (w) => w.draining],
+  ["unresponsive", (w) => w.silent_since],
+]);
+
 function All({ route }: { route: Route }) {
   const search = route.query.get("q")?.trim() ?? "";
   const [limit, setLimit] = useState(pageSize);
   const [lostLimit, setLostLimit] = useState(lostPageSize);
   const { data, error } = useGet("workers", { search, lost_limit: lostLimit }, { every: 3000 });
-  const all = data?.workers ?? [];
+  const hasMark = marks.get(search.toLowerCase());
+  const marked = useGet("workers", hasMark ? {} : null, { every: 3000 }).data?.workers.filter((w) => hasMark?.(w)) ?? [];
+  const all = [...new Map([...marked, ...(data?.workers ?? [])].map((w) => [w.session_id, w])).values()];
   const shown = all.toSorted((a, b) => trouble(b) - trouble(a)).slice(0, limit);
   const [countedSince] = all.flatMap((w) => w.outcomes?.since ?? []).sort((a, b) => unix(a) - unix(b));
   return (

@@ -1,45 +1,41 @@
 // Pausing and resuming a queue. Only the audit log knows who paused it and why.
 
 import { Pause, Play } from "lucide";
+import { useEffect } from "preact/hooks";
 import { may } from "../access";
 import { Finding } from "../health/verdict";
+import { useMutation } from "../mutation";
 import { usePoll } from "../query";
 import type { AuditRecord, Queue } from "../schema";
-import { ActionButton } from "../ui/action";
 import { Button, When } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
 import { TextField } from "../ui/field";
+import { note } from "../ui/notes";
 import { changeQueue } from "./change";
 import { pauseRecords } from "./pause-records";
 import "./pause.css";
 
+/** Pause and Resume are one element, so that it keeps the keyboard's focus. */
 export function PauseButton({ of: { name, paused, draining }, small = false }: { of: Queue; small?: boolean }) {
-  const named = (label: string) => (small ? { "aria-label": `${label} ${name}`, title: label } : {});
-  if (paused || draining)
-    return (
-      <ActionButton
-        needs="ResumeQueue"
-        queue={name}
-        small={small}
-        icon={Play}
-        {...named("Resume")}
-        run={(request_id) => changeQueue("queues/{name}:resume", { name, request_id })}
-        done={`Resumed ${name}`}
-      >
-        {!small && "Resume"}
-      </ActionButton>
-    );
+  const stopped = paused || draining;
+  const label = stopped ? "Resume" : "Pause";
+  const resume = useMutation((request_id) => changeQueue("queues/{name}:resume", { name, request_id }), {
+    onSuccess: () => note(`Resumed ${name}`),
+    onError: (e) => note(e.message, true),
+  });
+  useEffect(resume.reset, [stopped]); // a later pause needs a new request
+  const press = stopped ? resume.mutate : () => show((close) => <PauseForm name={name} close={close} />);
   return (
     <Button
-      needs="PauseQueue"
+      needs={stopped ? "ResumeQueue" : "PauseQueue"}
       queue={name}
       small={small}
-      icon={Pause}
-      {...named("Pause")}
-      onClick={() => show((close) => <PauseForm name={name} close={close} />)}
+      icon={stopped ? Play : Pause}
+      {...(small && { "aria-label": `${label} ${name}`, title: label })}
+      onClick={(e) => e.detail > 1 || press()}
     >
-      {!small && "Pause"}
+      {!small && label}
     </Button>
   );
 }

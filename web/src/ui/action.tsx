@@ -8,7 +8,7 @@ type Props = Omit<ButtonProps, "onClick"> & {
   done?: string;
 };
 
-/** A button that makes a change without confirmation. Give it a key if one place shows different actions, such as Pause and Resume. */
+/** A button that makes a change without confirmation. Give it a key if one place shows different actions. */
 export function ActionButton({ run, done, disabled, ...rest }: Props) {
   const { mutate, pending } = useMutation(run, { onSuccess: () => done && note(done), onError: (e) => note(e.message, true) });
   // The first click of a double click may finish before the second one arrives.
