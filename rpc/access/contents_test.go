@@ -55,6 +55,7 @@ var visibleText = map[protoreflect.Name]string{
 	"ListTasksResponse":           "next_cursor position",
 	"ListWorkflowsResponse":       "next_cursor",
 	"Member":                      "id address role server_id problem",
+	"MemberProblem":               "code message",
 	"MemberState":                 "problem api_address version",
 	"MemoryStatus":                "limited_by",
 	"NewTask": `queue kind unique_key fair_key labels trace_context depends_on singleton_key require sticky_key ref
