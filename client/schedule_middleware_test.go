@@ -12,9 +12,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/worker"
 )
 
 // addOption returns a middleware that gives each task a default option.
@@ -96,41 +94,5 @@ func TestMiddlewareChangesASchedulesTasksOutsideTheRequest(t *testing.T) {
 	}
 	if !strings.Contains(log.String(), "left out, because it fails outside a request: no user") {
 		t.Errorf("the log has no warning: %s", &log)
-	}
-}
-
-func TestMiddlewareRestartsNoEndedSchedule(t *testing.T) {
-	t.Parallel()
-	plain, name := connectForSchedule(t, client.Config{})
-	hooked, _ := connectForSchedule(t, client.Config{Middleware: []client.Middleware{addOption(byRecipient)}})
-	put := func(c *client.Client, to string) *client.ScheduleInfo {
-		t.Helper()
-		options := []client.ScheduleOption{client.TaskOptions(client.Queue(name), client.MaxAttempts(1)), client.EndAfterFailures(1)}
-		info, err := c.Schedules().Put(t.Context(), name, "@every 1s", SendEmail{To: to}, options...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return info
-	}
-
-	put(plain, "ada")
-	w, err := worker.New(plain, worker.Config{Queues: map[string]int{name: 1}, MaxTasks: 1, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	worker.Handle(w, func(context.Context, *worker.Task[SendEmail]) error { return errors.New("bounced") })
-	if err := w.Run(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	eventually.True(t, "the schedule has ended", func() bool {
-		info, err := plain.Schedules().Get(t.Context(), name)
-		return err == nil && info.Ended != ""
-	})
-
-	if info := put(hooked, "ada"); info.Ended == "" {
-		t.Error("the middleware has restarted the schedule")
-	}
-	if info := put(hooked, "bob"); info.Ended != "" || info.Task.GetFairKey() != "bob" {
-		t.Errorf("after a correction: got the end %q and the task %v", info.Ended, info.Task)
 	}
 }

@@ -104,7 +104,7 @@ func recordGoTest(t *testing.T, makeArguments string) (calls [][]string) {
 func shell(t *testing.T, text string, variables ...string) string {
 	t.Helper()
 	var stderr strings.Builder
-	command := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", "unset MAKEFLAGS MAKELEVEL PACKAGES SKIP_IN_TASK RUN_IN_STORE; "+text)
+	command := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", "unset MAKEFLAGS MAKELEVEL PACKAGES SKIP SKIP_IN_TASK RUN_IN_STORE; "+text)
 	command.Dir = root
 	command.Env = append(os.Environ(), variables...)
 	command.Stderr = &stderr
