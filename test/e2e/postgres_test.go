@@ -104,7 +104,7 @@ func TestOutboxAcrossReleases(t *testing.T) {
 	db := postgres.Start(t)
 	db.Run(outbox.Default.Schema())
 	db.Run(`CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''the rows are kept''; END'`)
-	c := newCluster(t, 3, "--raft-profile", "fast")
+	c := newCluster(t, 3) // a transfer of leadership must fit in an election timeout, so the fast profile is too tight
 	versions := []string{released, binary, binary}
 	c.Customize = func(i int, cmd *cluster.Command) { cmd.Path = versions[i] }
 	c.start(0, 1, 2)
