@@ -11,7 +11,7 @@ import (
 )
 
 // Print is the fingerprint of an error. Messages that differ only in details such as numbers, IDs
-// and paths have the same fingerprint.
+// and paths have the same fingerprint. An HTTP status is no such detail; see status.go.
 type Print uint64
 
 // String returns the fingerprint as 16 hexadecimal digits, which is its form in the API and in
@@ -72,5 +72,7 @@ func (p *Prints) Of(t *task.Task) Print {
 // PrintOf returns the fingerprint of an error message.
 func PrintOf(text string) Print {
 	var buffer [512]byte
-	return Print(xxhash.Sum64(normalize(buffer[:0], text)))
+	b := normalize(buffer[:0], text)
+	b = appendStatuses(b, text)
+	return Print(xxhash.Sum64(b))
 }
