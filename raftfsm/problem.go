@@ -50,7 +50,7 @@ func (n *Node) problems(behind time.Duration, clock *ClockStatus, damage *Damage
 		add(ProblemDamaged, damage.String())
 	}
 	if n.MayBeSecondCluster() {
-		add(ProblemSecondCluster, secondClusterProblem)
+		add(ProblemSecondCluster, n.describeSecondCluster())
 	}
 
 	if message := n.checkpoints.degraded(); message != "" {

@@ -17,7 +17,7 @@ var _ secondClusterGuard = (*raftfsm.Node)(nil)
 
 // errSecondCluster makes clients try another member.
 var errSecondCluster = fault.Unavailable("second_cluster",
-	"this server has bootstrapped a new cluster, but members of another cluster keep dialing it: see 'rowlock cluster status'")
+	"this server is alone in a new or restored cluster, but members of another cluster keep dialing it: see 'rowlock cluster status'")
 
 func (s *Server) mayBeSecondCluster() bool {
 	guard, ok := s.cfg.Node.(secondClusterGuard)

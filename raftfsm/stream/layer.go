@@ -51,9 +51,10 @@ type Layer struct {
 	listener  net.Listener
 	advertise memberAddr
 	logger    *slog.Logger
-	security  *cert.Security                        // nil if TLS is disabled
-	onForeign func(clusterID string, from net.Addr) // Config.OnForeign; may be nil
-	warnings  *rate.Limiter                         // limits the warnings about rejected connections
+	security  *cert.Security    // nil if TLS is disabled
+	onForeign func(ForeignDial) // Config.OnForeign; may be nil
+	leads     func() bool       // Config.Leads; may be nil
+	warnings  *rate.Limiter     // limits the warnings about rejected connections
 
 	// clusterID is empty until this member has a cluster. All connections are rejected until then.
 	clusterID atomic.Pointer[string]
@@ -99,7 +100,16 @@ type Config struct {
 	Network network.Network
 	// OnForeign, if set, is called for each rejected connection from a member of another cluster.
 	// With TLS, that member has presented a member certificate.
-	OnForeign func(clusterID string, from net.Addr)
+	OnForeign func(ForeignDial)
+	// Leads, if set, reports whether this member is the leader, which it tells a peer that rejects it.
+	Leads func() bool
+}
+
+// ForeignDial is a rejected connection from a member of another cluster.
+type ForeignDial struct {
+	ClusterID string
+	From      net.Addr
+	ByLeader  bool // the dialer is that cluster's leader
 }
 
 // Listen returns a Layer that listens on config.Addr.
@@ -121,6 +131,7 @@ func Listen(config Config) (*Layer, error) {
 		logger:       config.Logger,
 		security:     config.Security,
 		onForeign:    config.OnForeign,
+		leads:        config.Leads,
 		warnings:     rate.NewLimiter(rate.Every(rejectionWarningInterval), rejectionWarnings),
 		accepted:     make(chan *memberConn),
 		peers:        make(chan *memberConn),
@@ -213,9 +224,10 @@ func (s *Layer) handlePreface(raw net.Conn) {
 	if err == nil {
 		magic, err = receivePreface(conn, *s.clusterID.Load(), prefaceTimeout)
 	}
+	byLeader := errors.Is(err, ErrForeignCluster) && receiveLeads(conn)
 	<-s.prefaces
 	if err != nil {
-		s.reportRejection(raw.RemoteAddr(), err)
+		s.reportRejection(raw.RemoteAddr(), err, byLeader)
 		s.drop(raw)
 		return
 	}
@@ -233,7 +245,7 @@ func (s *Layer) handlePreface(raw net.Conn) {
 
 // reportRejection logs why a connection was rejected, and calls Config.OnForeign if it came from a
 // member of another cluster.
-func (s *Layer) reportRejection(from net.Addr, err error) {
+func (s *Layer) reportRejection(from net.Addr, err error, byLeader bool) {
 	level := slog.LevelDebug
 	misconfigured := errors.Is(err, ErrForeignCluster) || errors.Is(err, cert.ErrPlaintext)
 	if misconfigured && s.warnings.Allow() {
@@ -244,7 +256,7 @@ func (s *Layer) reportRejection(from net.Addr, err error) {
 
 	theirCluster, _ := errors.AsType[foreignError](err)
 	if theirCluster != "" && s.onForeign != nil {
-		s.onForeign(string(theirCluster), from)
+		s.onForeign(ForeignDial{ClusterID: string(theirCluster), From: from, ByLeader: byLeader})
 	}
 }
 
@@ -344,6 +356,9 @@ func (s *Layer) connect(
 	if err == nil {
 		deadline, _ := ctx.Deadline()
 		err = sendPreface(conn, magic, *s.clusterID.Load(), deadline)
+	}
+	if errors.Is(err, ErrForeignCluster) && s.leads != nil && s.leads() {
+		sendLeads(conn)
 	}
 	if err != nil {
 		s.drop(raw)

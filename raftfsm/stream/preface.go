@@ -17,6 +17,7 @@ import (
 //
 //	dialer:   "ROWLOCK1" or "ROWLOCKP"  length(1)  cluster ID
 //	acceptor: one byte, prefaceOK or prefaceForeign
+//	dialer:   after prefaceForeign, the byte prefaceLeads if it is its cluster's leader
 //
 // The first eight bytes, called the magic, select the protocol: ROWLOCK1 is followed by the Raft
 // protocol, and ROWLOCKP by gRPC. The next byte is the length of the cluster ID.
@@ -30,6 +31,12 @@ const (
 	prefaceOK      = 'y'
 	prefaceForeign = 'n'
 )
+
+// prefaceLeads tells the acceptor that the dialer's cluster is working.
+const prefaceLeads = 'L'
+
+// leadsTimeout bounds the wait for prefaceLeads. Any other dialer closes the connection at once.
+const leadsTimeout = time.Second
 
 // MaxClusterID is the longest cluster ID in bytes.
 const MaxClusterID = 64
@@ -116,6 +123,20 @@ func receivePreface(
 		return "", fmt.Errorf("reply to preface: %w", err)
 	}
 	return magic, conn.SetDeadline(time.Time{})
+}
+
+// sendLeads tells the acceptor that has rejected this member that it is a leader. A failure does not
+// matter, because a leader keeps dialing.
+func sendLeads(conn net.Conn) { _, _ = conn.Write([]byte{prefaceLeads}) }
+
+// receiveLeads reports whether a rejected dialer is a leader.
+func receiveLeads(conn net.Conn) bool {
+	if err := conn.SetDeadline(time.Now().Add(leadsTimeout)); err != nil {
+		return false
+	}
+	var response [1]byte
+	_, err := io.ReadFull(conn, response[:])
+	return err == nil && response[0] == prefaceLeads
 }
 
 // redirect tells an HTTP or gRPC client that it has connected to the wrong port. head is the start

@@ -2,6 +2,7 @@ package sim_test
 
 import (
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/server"
+	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/sim"
@@ -345,6 +347,56 @@ func TestSecondClusterRefusesBeforeItAuthenticates(t *testing.T) {
 		}
 		if _, err := rowlockv1.NewClusterServiceClient(conn).GetStatus(ctx, &rowlockv1.GetStatusRequest{}); status.Code(err) != codes.Unauthenticated {
 			t.Errorf("an exempt method: got %v, want Unauthenticated", err)
+		}
+	})
+}
+
+// restoreAlone restores a member's own state into its emptied directory, as a cluster of one, and starts it.
+func restoreAlone(t *testing.T, m *sim.Member) {
+	t.Helper()
+	address := m.Status().Address
+	if err := m.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	state, err := os.ReadFile(filepath.Join(m.Dir(), "state.db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Wipe()
+
+	restore := offline.Restore{
+		Members: []offline.Member{{NodeID: m.Name, Address: address, Dir: m.Dir()}},
+		Fetch:   func(to *os.File) error { _, err := to.Write(state); return err },
+		Confirm: func(offline.Summary) error { return nil },
+		Why:     "restored", Logger: slog.New(slog.DiscardHandler), Now: time.Now,
+	}
+	if _, err := restore.Run(); err != nil {
+		t.Fatal(err)
+	}
+	m.Start()
+}
+
+func TestRestoredMemberOfAWorkingClusterAcknowledgesNothing(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, sim.Config{Members: 3}, func(t *testing.T, c *sim.Cluster) {
+		c.AwaitVoters(3)
+		restored, p := c.Members[0], c.Program("producer")
+		enqueue(t, p)
+		restoreAlone(t, restored)
+
+		time.Sleep(15 * time.Second) // fixed wait: in fake time, for the leader's dials
+		if accepts(t, p, restored) {
+			t.Fatal("the restored server accepted a task beside its working cluster")
+		}
+		if got := restored.Status().Degraded; !strings.Contains(got, "needs no restore") {
+			t.Errorf("the status says %q", got)
+		}
+
+		// A survivor without a quorum keeps dialing, but is no working cluster.
+		c.Members[1].Kill()
+		time.Sleep(15 * time.Second) // fixed wait: in fake time, until the survivor has stepped down
+		if !accepts(t, p, restored) {
+			t.Error("a survivor without a quorum stops the restored server")
 		}
 	})
 }
