@@ -22,7 +22,7 @@ const (
 // The values of BatchInfo.Outcome. A batch has the first that applies.
 const (
 	BatchCancelled  = "cancelled"
-	BatchFailed     = "failed"     // dead letters hold up OnSuccess, or a callback is a dead letter or was finally refused
+	BatchFailed     = "failed"     // OnSuccess is held up or can never run, or a callback is a dead letter or was finally refused
 	BatchIncomplete = "incomplete" // it expired, or some of its tasks did not complete
 	BatchSucceeded  = "succeeded"  // all its tasks completed; its callbacks may not have run yet
 )

@@ -9,14 +9,14 @@ import (
 // RetryOption is an option of RetryWith, CorrectWith, RetryFromStep and RetryOnlyStep.
 type RetryOption func(*rowlockv1.RetryFromStepRequest)
 
-// KeepDependencies with false retries a task that has an unmet dependency, or a failure task whose
-// original is no longer a dead letter. By default, such a task is refused.
+// KeepDependencies with false retries a task that has an unmet dependency or has lost its unique key,
+// or a failure task whose original is no longer a dead letter. By default, such a task is refused.
 func KeepDependencies(keep bool) RetryOption {
 	return func(req *rowlockv1.RetryFromStepRequest) { req.KeepDependencies = &keep }
 }
 
-// UnfinishedOnly with false runs a completed task again, as a new task. By default, it is refused
-// with ErrState. With true, a cancelled task is refused too.
+// UnfinishedOnly with false runs a completed or replaced task again, as a new task. By default, it
+// is refused with ErrState. With true, any cancelled task is refused too.
 func UnfinishedOnly(only bool) RetryOption {
 	return func(req *rowlockv1.RetryFromStepRequest) { req.UnfinishedOnly = &only }
 }

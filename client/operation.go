@@ -94,11 +94,12 @@ type OperationInfo struct {
 	Rate      int            `json:"rate,omitempty"` // the maximum number of tasks per second
 	Canary    *Canary        `json:"canary,omitempty"`
 	State     OperationState `json:"state"`
-	Message   string         `json:"message,omitempty"` // the reason that it stopped
+	Message   string         `json:"message,omitempty"` // why it stopped, or why its canary tasks have not started
 	Expected  uint64         `json:"expected,omitempty"`
 	// Visited counts the tasks evaluated against the filter. Matched counts those that matched or
 	// could not be evaluated. Each matched task is Changed, Skipped because another request changed
-	// it first, Failed, or counted in DependencyFailed. Errors has the first ten failures.
+	// it first, Failed, or counted in DependencyFailed, KeyHeld or Outdated. Errors has the first ten
+	// failures.
 	Visited uint64           `json:"visited"`
 	Matched uint64           `json:"matched"`
 	Changed uint64           `json:"changed"`
@@ -107,6 +108,11 @@ type OperationInfo struct {
 	Errors  []OperationError `json:"errors,omitempty"`
 	// DependencyFailed counts the tasks that a retry skipped for an unmet dependency.
 	DependencyFailed uint64 `json:"dependency_failed,omitempty"`
+	// KeyHeld counts those that it skipped because another task held their unique key. Retry them
+	// again once the key is free.
+	KeyHeld uint64 `json:"key_held,omitempty"`
+	// Outdated counts those that it skipped because a later task had replaced or debounced them.
+	Outdated uint64 `json:"outdated,omitempty"`
 
 	StartedAt time.Time `json:"started_at,omitzero"`
 	UpdatedAt time.Time `json:"updated_at,omitzero"`
@@ -191,6 +197,9 @@ type OperationCount struct {
 	States map[State]uint64 `json:"states,omitempty" api:"-"`
 	// DependencyFailed is how many of the Matched tasks a retry would skip for an unmet dependency.
 	DependencyFailed uint64 `json:"dependency_failed,omitempty"`
+	// KeyHeld and Outdated are how many it would skip because of their unique keys; see OperationInfo.
+	KeyHeld  uint64 `json:"key_held,omitempty"`
+	Outdated uint64 `json:"outdated,omitempty"`
 }
 
 // Count counts the tasks that an operation would change now, without changing them.

@@ -63,6 +63,9 @@ type CreateBatch struct {
 	Owner *BatchOwner
 	// CreatedBy is the task whose handler creates the batch, or 0. It requires levelBatchOutcome.
 	CreatedBy ID
+	// ClaimedBy takes the place of CreatedBy if the caller may not run that task. It only decides which
+	// holders of unique keys count (batch_holder.go), and requires LevelBatchCreator.
+	ClaimedBy ID
 
 	follows LeaseRef // lease of the task that creates the batch, for quotas; not encoded
 }
@@ -85,8 +88,8 @@ const (
 )
 
 // encode writes Name and IdleTimeout, and then, for each CallbackKind, a boolean that says whether
-// a task follows. Owner and CreatedBy come last, and only as far as they are set, so that versions
-// that do not know the fields can read a command without them.
+// a task follows. Owner, CreatedBy and ClaimedBy come last, and only as far as they are set, so that
+// versions that do not know the fields can read a command without them.
 func (c *CreateBatch) encode(b []byte) []byte {
 	b = wire.AppendBytes(b, c.Name)
 	b = wire.AppendInt(b, c.IdleTimeout)
@@ -96,12 +99,14 @@ func (c *CreateBatch) encode(b []byte) []byte {
 			b = t.append(b)
 		}
 	}
-	if c.CreatedBy != 0 {
+	if !c.Owner.isZero() || c.CreatedBy != 0 || c.ClaimedBy != 0 {
 		b = cmp.Or(c.Owner, &BatchOwner{}).append(b)
-		return wire.AppendUint(b, uint64(c.CreatedBy))
 	}
-	if !c.Owner.isZero() {
-		b = c.Owner.append(b)
+	if c.CreatedBy != 0 || c.ClaimedBy != 0 {
+		b = wire.AppendUint(b, uint64(c.CreatedBy))
+	}
+	if c.ClaimedBy != 0 {
+		b = wire.AppendUint(b, uint64(c.ClaimedBy))
 	}
 	return b
 }
@@ -120,11 +125,14 @@ func (c *CreateBatch) decode(r *reader) {
 	}
 
 	c.Owner = readBatchOwner(r)
-	hasCreator := r.Len() > 0
-	if hasCreator {
-		c.CreatedBy = ID(r.Uint())
+	isLastSet := c.Owner != nil
+	for _, id := range []*ID{&c.CreatedBy, &c.ClaimedBy} {
+		if r.Len() > 0 {
+			*id = ID(r.Uint())
+			isLastSet = *id != 0
+		}
 	}
-	if c.CreatedBy == 0 && (hasCreator || c.Owner == nil) { // an absent last field is never encoded
+	if !isLastSet { // an absent last field is never encoded
 		r.Fail()
 	}
 }

@@ -8,15 +8,17 @@ import "github.com/rowlock/rowlock/task/internal/wire"
 // whole fan-out. A callback that finds fewer results than completed tasks then knows that it has
 // only a part.
 //
-// A finished holder counts if its ID lies between those of the handler's task and of the batch. An
-// older one is not this handler's work, such as a page that was crawled yesterday. A newer one is
-// usually a member of the batch already.
+// A finished holder counts if it was a member of an earlier batch that the same handler's task has
+// created. Any other holder is not this handler's work, such as a page that was crawled yesterday,
+// or a file that another import has loaded. Below LevelBatchCreator, every holder counts whose ID
+// lies between those of the handler's task and of the batch.
 
 // holderNote describes the former holder of a unique key whose window continues. It is stored in the
 // window's record. Most windows have the zero value, which Machine.holderNotes omits.
 type holderNote struct {
 	incomplete bool // the holder ended without completing
 	countedBy  ID   // the last batch that counted it besides its own, or 0
+	creator    ID   // the task that created the holder's own batch, or 0
 }
 
 // setHolderNote stores the note of a key.
@@ -29,13 +31,16 @@ func (m *Machine) setHolderNote(key uniqueKey, note holderNote) {
 }
 
 // noteHolder records how a task leaves a key whose window continues.
-func (m *Machine) noteHolder(key uniqueKey, rec *record) {
+func (t *batchTable) noteHolder(m *Machine, key uniqueKey, rec *record) {
 	if m.level < levelBatchOutcome {
 		return
 	}
 	note := holderNote{incomplete: rec.state != Completed && !countsForQuota(rec.state)}
 	if rec.flags&flagJoined != 0 {
 		note.countedBy = lastOf(m.coldOf(rec).joined)
+	}
+	if own := t.byID[m.batchOf(rec)]; own != nil {
+		note.creator = own.creator
 	}
 	m.setHolderNote(key, note)
 }
@@ -50,6 +55,9 @@ func (t *batchTable) countFormerHolder(m *Machine, key uniqueKey, task *NewTask,
 	}
 	note := m.holderNotes[key]
 	if note.countedBy == task.Batch || m.hasKey(resp.ID, key) {
+		return
+	}
+	if m.level >= LevelBatchCreator && note.creator != task.AddedBy.ID {
 		return
 	}
 	note.countedBy = task.Batch
@@ -76,6 +84,7 @@ type windowTail struct {
 const (
 	tagHolderIncomplete = tagKinds + 1 + iota // has no value
 	tagHolderCountedBy
+	tagHolderCreator // requires LevelBatchCreator
 )
 
 // recordVersion returns the version of a record that ends with the tail.
@@ -95,6 +104,10 @@ func (t *windowTail) appendTags(b []byte) []byte {
 		b = append(b, tagHolderCountedBy)
 		b = wire.AppendUint(b, uint64(t.countedBy))
 	}
+	if t.creator != 0 {
+		b = append(b, tagHolderCreator)
+		b = wire.AppendUint(b, uint64(t.creator))
+	}
 	return b
 }
 
@@ -105,6 +118,11 @@ func (t *windowTail) readTag(tag byte, r *reader) {
 	case tagHolderCountedBy:
 		t.countedBy = ID(r.Uint())
 		if t.countedBy == 0 {
+			r.Fail()
+		}
+	case tagHolderCreator:
+		t.creator = ID(r.Uint())
+		if t.creator == 0 {
 			r.Fail()
 		}
 	default:

@@ -15,8 +15,8 @@ const (
 	BatchUnended BatchOutcome = iota
 	// BatchCancelled means that the batch was cancelled.
 	BatchCancelled
-	// BatchFailed means that dead letters hold up on_success, or that a callback is a dead letter or
-	// was finally refused.
+	// BatchFailed means that dead letters hold up on_success, that cancelled or deleted members rule
+	// it out, or that a callback is a dead letter or was finally refused.
 	BatchFailed
 	// BatchIncomplete means that the batch expired, or that some of its tasks did not complete.
 	BatchIncomplete
@@ -36,7 +36,7 @@ func (b *batch) outcome(m *Machine) BatchOutcome {
 		return BatchUnended
 	case b.cancelled:
 		return BatchCancelled
-	case b.awaitsRetry() || b.failedCallback(m) != callbackKinds:
+	case b.awaitsRetry() || b.hasLostSuccess(m) || b.failedCallback(m) != callbackKinds:
 		return BatchFailed
 	case !b.isWhole() || b.counts.DeadLetter > 0:
 		return BatchIncomplete
@@ -53,6 +53,13 @@ func (b *batch) isWhole() bool {
 func (b *batch) awaitsRetry() bool {
 	waits := b.callbacks[CallbackSuccess].state == CallbackWaiting
 	return waits && b.ended != 0 && b.counts.DeadLetter > 0 && b.isWhole()
+}
+
+// hasLostSuccess reports whether on_success can never fire because members were cancelled or deleted.
+// An expired batch has not lost it: its creator never finished it, and has usually started over.
+func (b *batch) hasLostSuccess(m *Machine) bool {
+	waits := b.callbacks[CallbackSuccess].state == CallbackWaiting
+	return m.level >= levelLostSuccess && waits && !b.expired && b.hasDroppedTasks()
 }
 
 // failedCallback returns the first callback that is a dead letter or was finally refused, or
@@ -74,6 +81,15 @@ func (b *batch) noteOutcome(m *Machine) {
 		insertID(&m.batches.failed, b.id)
 	} else {
 		removeID(&m.batches.failed, b.id)
+	}
+}
+
+// noteOutcomes calls noteOutcome for every batch.
+func (t *batchTable) noteOutcomes(m *Machine) {
+	for _, id := range t.order {
+		if batch := t.byID[id]; batch != nil {
+			batch.noteOutcome(m)
+		}
 	}
 }
 

@@ -134,3 +134,53 @@ func TestRetriedFanOutCountsFinishedHolders(t *testing.T) {
 		d.checkInvariants()
 	}
 }
+
+func TestBatchCountsOnlyTheHoldersOfItsOwnHandler(t *testing.T) {
+	bothLevels(t, func(t *testing.T, s *stepping, changed bool) {
+		load := func(handler task.Leased, key string) task.ID {
+			create := &task.CreateBatch{CreatedBy: handler.ID}
+			if changed && key == "mine" {
+				create = &task.CreateBatch{ClaimedBy: handler.ID}
+			}
+			batch := s.created(create)
+			s.offer(task.NewTask{
+				Queue: "files", Batch: batch, AddedBy: task.LeaseRef{ID: handler.ID}, UniqueKey: key, UniqueMode: task.UniqueReturn, UniqueWindow: day,
+			})
+			return batch
+		}
+		completed := func(batch task.ID) uint64 {
+			b, _ := s.view().Batch(batch)
+			return b.Counts.Completed
+		}
+		mine, other := s.begin(task.NewTask{}), s.begin(task.NewTask{})
+		load(mine, "mine")
+		load(other, "theirs")
+		s.reload()
+		s.runNext("files", task.OutcomeComplete)
+		s.runNext("files", task.OutcomeComplete)
+		s.reload()
+
+		same(t, "its own holder", completed(load(mine, "mine")), uint64(1))
+		same(t, "another handler's holder", completed(load(mine, "theirs")), uint64(b2i(!changed)))
+	})
+}
+
+func TestBatchThatHasLostItsSuccessHasFailed(t *testing.T) {
+	d := newAtLevel(t, rerunLevel-1)
+	batch, dead := d.batchWithDeadLetter(task.CallbackSuccess)
+	d.do(&task.Cancel{IDs: []task.ID{dead}})
+	same(t, "at level 14", d.outcomeAfter(0, batch), "incomplete")
+
+	d.do(&task.RaiseFeatureLevel{Level: rerunLevel})
+	same(t, "outcome", d.outcomeAfter(0, batch), "failed")
+	b, _ := d.view().Batch(batch)
+	same(t, "failure", b.Failure, task.BatchFailure{Batch: batch, At: b.EndedAt, Callback: task.CallbackSuccess, Dropped: 1})
+	d.do(&task.CancelBatch{ID: batch})
+	same(t, "after it was given up", d.outcomeAfter(0, batch), "cancelled")
+
+	create := &task.CreateBatch{IdleTimeout: second}
+	create.Callbacks[task.CallbackSuccess] = &task.NewTask{Queue: "ledger"}
+	abandoned := d.created(create)
+	d.do(&task.Cancel{IDs: []task.ID{d.add(task.NewTask{Queue: "q", Batch: abandoned})}})
+	same(t, "an expired batch", d.outcomeAfter(second, abandoned), "incomplete")
+}

@@ -194,6 +194,7 @@ const (
 	tagBatchLiveCallback                // the kind of a callback whose task is live; repeated
 	tagBatchCallbackFinished            // batch.callbackFinishedAt
 	tagBatchSchedule                    // batch.schedule; requires levelBatchOutcome
+	tagBatchCreator                     // batch.creator; requires LevelBatchCreator
 )
 
 // appendTags encodes the tail of a batch's record.
@@ -220,6 +221,10 @@ func (b *batch) appendTags(to []byte) []byte {
 		to = append(to, tagBatchSchedule)
 		to = wire.AppendUint(to, uint64(b.schedule))
 	}
+	if b.creator != 0 {
+		to = append(to, tagBatchCreator)
+		to = wire.AppendUint(to, uint64(b.creator))
+	}
 	return to
 }
 
@@ -240,6 +245,8 @@ func (b *batch) readTags(r *reader) {
 			b.callbackFinishedAt = r.Int()
 		case tagBatchSchedule:
 			b.schedule = ID(r.Uint())
+		case tagBatchCreator:
+			b.creator = ID(r.Uint())
 		default:
 			r.Fail()
 		}

@@ -116,13 +116,15 @@ type BatchFailure struct {
 	Batch    ID
 	Schedule ID // the schedule that created the batch, or 0
 	At       Time
-	// Callback is the callback that is held up, is a dead letter or was refused.
+	// Callback is the callback that is held up, is ruled out, is a dead letter or was refused.
 	Callback CallbackKind
+	// Dropped counts the cancelled and deleted members, if they rule out the callback.
+	Dropped uint64
 	// DeadLetters counts the members that hold up the callback. It is 0 if the callback itself
 	// has failed.
 	DeadLetters uint64
 	// Task is the oldest of those members, or the callback's dead letter. It is 0 if the callback
-	// was refused.
+	// was refused or is ruled out.
 	Task ID
 }
 
@@ -148,6 +150,12 @@ func (v View) failureOfBatch(b *batch) BatchFailure {
 	}
 
 	failure.Callback = b.failedCallback(v.m)
+	if failure.Callback == callbackKinds {
+		failure.Callback = CallbackSuccess
+		failure.Dropped = b.counts.Cancelled + b.counts.Deleted
+		return failure
+	}
+
 	callback := &b.callbacks[failure.Callback]
 	failedAt := callback.at
 	if callback.live {

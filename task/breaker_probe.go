@@ -64,10 +64,17 @@ func (t *breakerTable) setPause(m *Machine, breaker *breaker, until Time) {
 	}
 }
 
+// isExemptFromProbes reports whether a task's lease is no probe. The first attempts of failure tasks are
+// not, because a customer's tasks would otherwise be reported at the pace of the probes. Their
+// retries are, in case they call the same service.
+func (m *Machine) isExemptFromProbes(rec *record) bool {
+	return m.level >= levelReportsSkipProbes && !rec.hasFlag(flagErrors) && m.reportsOnKey(rec)
+}
+
 // noteLease counts a new lease as a probe if the task's breaker is open.
 func (t *breakerTable) noteLease(m *Machine, rec *record) {
 	breaker := t.of(m, rec)
-	if breaker == nil || !breaker.isOpen() {
+	if breaker == nil || !breaker.isOpen() || m.isExemptFromProbes(rec) {
 		return
 	}
 	breaker.activeAt = m.now
@@ -79,7 +86,7 @@ func (t *breakerTable) noteLease(m *Machine, rec *record) {
 // unless its breaker is due to probe the newest task.
 func (t *breakerTable) selectProbe(m *Machine, session *session, next slot) slot {
 	breaker := t.of(m, m.tasks.At(next))
-	if breaker == nil || !breaker.newestNext {
+	if breaker == nil || !breaker.newestNext || m.isExemptFromProbes(m.tasks.At(next)) {
 		return next
 	}
 

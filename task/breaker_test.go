@@ -267,3 +267,26 @@ func TestBreakerNeedsLevel12(t *testing.T) {
 	setting := setAll(task.QueueSettings{Breaker: task.BreakerKey})
 	same(t, "at level 11", newDirect(t).do(&task.RaiseFeatureLevel{Level: 11}, setting)[1].Code, task.Invalid)
 }
+
+func TestFirstAttemptOfAFailureTaskIsNoProbe(t *testing.T) {
+	bothLevels(t, func(t *testing.T, s *stepping, changed bool) {
+		s.apply(setAll(task.QueueSettings{Breaker: task.BreakerKey}))
+		s.worker = uint64(s.created(&task.OpenSession{Kinds: []string{"mail", "report"}, Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}))
+		s.failNew(5, mail)
+		late := mail
+		late.TTL = 1
+		late.OnFailure.Kind = "report"
+		s.enqueue(4, late)
+		s.pass(20 * second)
+
+		reports := s.leasedIDs()
+		same(t, "first attempts", len(reports), map[bool]int{false: 1, true: 4}[changed])
+		if changed {
+			for _, id := range reports {
+				s.end(id, task.OutcomeFail, 0)
+			}
+			s.pass(20 * second)
+			same(t, "retries", len(s.leasedIDs()), 1)
+		}
+	})
+}

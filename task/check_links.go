@@ -42,6 +42,7 @@ func (c *checker) leasesOf(session *session, place uint32) (leases int64) {
 	var (
 		byQueue  = map[uint32]uint32{}
 		byRisk   [riskCount]int64
+		overdue  int64
 		digest   uint64
 		previous slot
 	)
@@ -52,6 +53,7 @@ func (c *checker) leasesOf(session *session, place uint32) (leases int64) {
 		leases++
 		byQueue[m.tasks.shape(rec).queue]++
 		byRisk[m.tasks.riskOf(rec)]++
+		overdue += int64(b2i(m.tasks.isOverdue(rec)))
 		digest ^= LeaseDigest(token)
 
 		linked := rec.state == Running && rec.owner == place && rec.prev == previous
@@ -64,6 +66,7 @@ func (c *checker) leasesOf(session *session, place uint32) (leases int64) {
 	}
 
 	c.expect("sessions", 0, "the number of leases of a session", int64(session.running), leases)
+	c.expect("sessions", 0, "the number of its overdue leases", int64(session.overdue), overdue)
 	for risk, counted := range byRisk {
 		c.expect("sessions", 0, "the number of its leases of tasks with one risk",
 			int64(session.byRisk[risk]), counted)

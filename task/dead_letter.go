@@ -59,7 +59,9 @@ func (m *Machine) clearOrigin(r *record) {
 		return
 	}
 	if c := m.coldOf(r); c.origin != "" {
+		m.deadHolders.remove(m, r)
 		c.origin = ""
 		m.setCold(r, c)
+		m.deadHolders.add(m, r)
 	}
 }

@@ -86,8 +86,8 @@ type ParentOutcome struct {
 	Ref    string // its name in its workflow
 	State  State
 	Result []byte
-	// Omitted means that the result was left out because the parents' results together are too
-	// large.
+	// Omitted means that the result was left out, because the parents' results together are too
+	// large, or because a copy's parent has left the history.
 	Omitted bool
 	// ResultOnDisk means that Result is nil and must be read from the state file. It is never part
 	// of a command.

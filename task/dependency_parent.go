@@ -21,8 +21,8 @@ import (
 //  4. releaseParentRefs drops the parent when its last child leaves memory.
 
 const (
-	// maxParentResults limits the total bytes of parent results that a leased task receives.
-	maxParentResults = 256 << 10
+	// MaxParentResults limits the total bytes of parent results that a leased task receives.
+	MaxParentResults = 256 << 10
 
 	// maxCachedResults is how many bytes of parents' results stay in memory after they are written
 	// to the state file. Completions can't be refused, so without this bound a backlog of workflows
@@ -89,11 +89,16 @@ func (m *Machine) addNewParentRefs(rec *record, task *NewTask, edges []Edge) {
 			continue // it is live
 		}
 		parent := m.parents.byID[edge.Parent]
-		if parent.ended {
+		outcome, isInput := task.Inputs.outcomeOf(edge.Parent)
+		lacksResult := parent.omitted && parent.length == 0 // the command of another child had no room for it
+		restoresResult := isInput && lacksResult && !outcome.Omitted
+		if parent.ended && !restoresResult {
 			continue // the outcome is already stored
 		}
 
-		outcome := task.parentOutcome(edge.Parent)
+		if !isInput {
+			outcome = task.parentOutcome(edge.Parent)
+		}
 		m.keepOutcome(edge.Parent, outcome.State, outcome.Ref, outcome.Result)
 		parent.omitted = outcome.Omitted
 		m.rehashParent(edge.Parent, parent)
@@ -188,7 +193,7 @@ func (m *Machine) outcomes(rec *record, copies map[ID][]byte) []ParentOutcome {
 
 	edges := m.coldOf(rec).parents
 	outcomes := make([]ParentOutcome, len(edges))
-	bytesLeft := maxParentResults
+	bytesLeft := MaxParentResults
 	for i, edge := range edges {
 		if slot := m.index.Get(edge.Parent); slot != 0 {
 			live := m.tasks.At(slot)

@@ -61,7 +61,7 @@ func (m *model) checkOrder(c task.Command) {
 		dead := t.State == task.DeadLetter
 		switch _, imported := task.Inner(c).(*task.ImportTasks); {
 		case !o.seen:
-			o.exempt = imported || m.level < retryGuardLevel
+			o.exempt = imported || t.copied != nil || m.level < retryGuardLevel
 		case dead:
 			o.met = nil
 		case o.dead:
@@ -219,7 +219,7 @@ func TestBulkRetryKeepsDependencies(t *testing.T) {
 				same(t, "a dependent of the charge", got.State, c.want)
 			}
 			o, _ := d.view().Operation(id)
-			same(t, "skipped", o.DependencyFailed, c.skipped)
+			same(t, "skipped", o.Guarded.DependencyFailed, c.skipped)
 			same(t, "changed, with the refund and the clean-up", o.Changed, o.Matched-c.skipped)
 			same(t, "problems that the check finds", len(d.machine().Check(5)), 0)
 		})

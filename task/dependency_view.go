@@ -22,26 +22,41 @@ func (v View) HasUnmetDependency(id ID) bool {
 // RetryForecast predicts which tasks the guard refuses if they are retried one after another, and
 // none of them ends meanwhile. The zero value is ready for the first task.
 type RetryForecast struct {
-	retried map[ID]bool // only those on which a later verdict can depend
+	retried map[ID]bool        // only those on which a later verdict can depend
+	keys    map[uniqueKey]bool // the unique keys that the retried tasks have taken
 }
 
-// Refuses returns the verdict on the next task.
-func (f *RetryForecast) Refuses(v View, id ID) bool {
+// Next returns the code with which the guard refuses the next task, or OK.
+func (f *RetryForecast) Next(v View, id ID) Code {
 	m := v.m
 	slot := m.index.Get(id)
 	if slot == 0 {
-		return false
+		return OK
 	}
 	rec := m.tasks.At(slot)
-	if m.hasUnmetDependency(rec, f.retried) {
-		return true
+	cold := m.coldOf(rec)
+	if f.retried == nil {
+		f.retried = map[ID]bool{}
+		f.keys = map[uniqueKey]bool{}
 	}
 
-	if m.hasDependants(id) || m.coldOf(rec).handler.Kind != "" {
-		if f.retried == nil {
-			f.retried = map[ID]bool{}
-		}
+	key, hasKey := m.keyOnRetry(rec, &cold)
+	keyRefusal := m.keyRefusal(rec)
+	switch {
+	case f.retried[cold.spawner]: // it is retried with its parent
+	case m.hasUnmetDependency(rec, f.retried):
+		return DependencyFailed
+	case keyRefusal != OK:
+		return keyRefusal
+	case hasKey && f.keys[key] && m.level >= levelKeyGuard:
+		return UniqueTaken
+	}
+
+	if hasKey {
+		f.keys[key] = true
+	}
+	if m.hasDependants(id) || cold.handler.Kind != "" || cold.journal != nil {
 		f.retried[id] = true
 	}
-	return false
+	return OK
 }

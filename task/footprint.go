@@ -59,6 +59,7 @@ const (
 	blockedChildrenFootprint = 64
 	edgeFootprint            = 10
 	uniqueFootprint          = 64
+	deadHolderFootprint      = 40
 	alarmFootprint           = 48
 	scheduleFootprint        = 640
 	ledgerFootprint          = 320 // per block
@@ -81,7 +82,7 @@ func liveTaskFootprint(m *Machine) int {
 	return int(m.tasks.Live())*taskFootprint + m.tasks.cold.total + m.meter.footprint() +
 		m.tasks.shapes.Live()*shapeFootprint + kinds*(kindFootprint+cohortFootprint) +
 		m.dispatchKeys.bytes + max(dispatch, m.dispatchKeys.Live()*laneFootprint) + stages*stageFootprint +
-		len(m.blockedOn)*blockedChildrenFootprint
+		len(m.blockedOn)*blockedChildrenFootprint + m.deadHolders.footprint()
 }
 
 // groupFootprint splits the memory of the workflows or batches into that of the live and the

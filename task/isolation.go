@@ -2,7 +2,7 @@ package task
 
 // When a worker crashes, the crash counts against every task that it held, because the cluster
 // cannot tell which one caused it. Tasks that were involved in crashes are therefore separated
-// before they reach their limits: a session never holds an isolated task beside another task that
+// halfway to their limits: a session never holds an isolated task beside another task that
 // has had a worker death or has lost a lease. All other tasks run side by side, so one killed
 // worker slows nothing down.
 
@@ -14,8 +14,9 @@ type risk uint8
 const (
 	riskNone     risk = iota
 	riskLostOnce      // one lost lease, and no death
-	riskDiedOnce      // one death, with at least two left, and at most one lost lease
-	riskHigh          // two deaths, one with only one left, or isolateAfterLost lost leases
+	riskDiedOnce      // one death, and at most one lost lease
+	riskRepeated      // two deaths, or two lost leases
+	riskHigh          // half of its limit of deaths, or as many lost leases but at least two
 
 	riskCount
 )
@@ -30,31 +31,49 @@ func (set risks) has(k risk) bool { return set&(1<<k) != 0 }
 // riskOf returns a task's risk, which must not change while the task is in a list; see leave.
 func (s *slab) riskOf(r *record) risk {
 	x := s.extra(r)
+	if x.deaths == 0 && x.lostLeases == 0 {
+		return riskNone
+	}
+
+	half := uint8((int(s.shape(r).maxDeaths) + 1) / 2)
 	switch {
-	case x.deaths >= 2, x.deaths == 1 && s.shape(r).maxDeaths <= 2, x.lostLeases >= isolateAfterLost:
+	case x.deaths >= max(half, 1), x.lostLeases >= max(half, isolateAfterLost):
 		return riskHigh
+	case x.deaths >= 2, x.lostLeases >= 2:
+		return riskRepeated
 	case x.deaths == 1:
 		return riskDiedOnce
-	case x.lostLeases == 1:
-		return riskLostOnce
 	}
-	return riskNone
+	return riskLostOnce
+}
+
+// isolatedRisks returns the risks of the tasks that are isolated at a feature level.
+func isolatedRisks(level uint32) risks {
+	switch {
+	case level < levelIsolation:
+		return 1<<riskDiedOnce | 1<<riskRepeated | 1<<riskHigh
+	case level < levelHalfwayIsolation:
+		return 1<<riskRepeated | 1<<riskHigh
+	}
+	return 1 << riskHigh
 }
 
 // conflicts returns the risks of the tasks that may not share a session with a task of risk k. The
 // relation is symmetric.
 func (m *Machine) conflicts(k risk) risks {
-	switch {
-	case k == riskNone:
-		return 0
-	case m.level < levelIsolation && k == riskLostOnce:
-		return 0
-	case m.level < levelIsolation:
-		return 1<<riskDiedOnce | 1<<riskHigh
-	case k == riskHigh:
-		return 1<<riskLostOnce | 1<<riskDiedOnce | 1<<riskHigh
+	isolated := isolatedRisks(m.level)
+	involved := allRisks &^ (1 << riskNone)
+	if m.level < levelIsolation {
+		involved = isolated
 	}
-	return 1 << riskHigh
+
+	switch {
+	case isolated.has(k):
+		return involved
+	case involved.has(k):
+		return isolated
+	}
+	return 0
 }
 
 // admitted returns the risks of the tasks that a session may receive beside those that it holds.
@@ -68,12 +87,13 @@ func (m *Machine) admitted(s *session) risks {
 	return set
 }
 
-// announceUnisolated announces the queues with pending tasks that levelIsolation lets run side by
-// side.
-func (m *Machine) announceUnisolated() {
+// announceUnisolated announces the queues with pending tasks that were isolated at the previous
+// feature level, and may now run side by side.
+func (m *Machine) announceUnisolated(previous uint32) {
+	freed := isolatedRisks(previous) &^ isolatedRisks(m.level)
 	for q := range m.allQueues() {
 		for _, class := range q.classes {
-			if m.tree.At(class).risk == riskDiedOnce {
+			if freed.has(m.tree.At(class).risk) {
 				m.announce(q)
 			}
 		}

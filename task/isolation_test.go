@@ -2,6 +2,7 @@ package task_test
 
 import (
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -130,4 +131,26 @@ func TestHigherLimitOnDeathsSparesHarmlessTasks(t *testing.T) {
 			t.Errorf("limit %d: %d harmless tasks were quarantined, so the runbook is out of date", maxDeaths, harmless)
 		}
 	}
+}
+
+func TestTaskIsIsolatedAtHalfOfItsLimit(t *testing.T) {
+	bothLevels(t, func(t *testing.T, s *stepping, changed bool) {
+		for limit, half := range map[uint8]int{2: 1, 3: 2, 4: 2, 5: 3, 20: 10} {
+			for how, least := range map[task.OutcomeKind]int{task.OutcomeCrash: 1, task.OutcomeLost: 2} {
+				ids := []task.ID{s.add(task.NewTask{Queue: "q", MaxWorkerDeaths: limit}), s.add(task.NewTask{Queue: "q", MaxWorkerDeaths: limit})}
+				setbacks := 0
+				for ; len(s.leasedIDs()) == len(ids); setbacks++ {
+					s.end(ids[0], how, 0)
+					s.end(ids[1], how, 0)
+					s.reload()
+				}
+				want := max(half, least)
+				if !changed {
+					want = min(want, 2)
+				}
+				same(t, fmt.Sprint("setbacks before isolation, with a limit of ", limit, " and the outcome ", how), setbacks, want)
+				s.apply(&task.Cancel{IDs: ids})
+			}
+		}
+	})
 }

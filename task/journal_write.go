@@ -281,7 +281,7 @@ func (d durableTask) createEntry(m *Machine, change *change) (entry, Code) {
 		m.noteSessionFailure(d.rec)
 	}
 	if change.Reopen == ReopenByOperator { // the step has used its own attempts
-		m.failCanary(d.rec, canaryStepFailed)
+		m.operations.noteFailedStep(m, d.rec)
 	}
 
 	// Saving an unchanged value is not progress, and has no further consequences.

@@ -227,6 +227,9 @@ func (l *Loader) linkCold(
 	m := l.m
 	m.setDispatchKeys(rec, m.dispatchKeysOf(cold))
 	m.addParentRefs(rec, cold.parents)
+	if rec.state == DeadLetter {
+		m.deadHolders.addDecoded(m, rec, cold)
+	}
 	if max(cold.rank, cold.blockedRank) >= m.nextID {
 		return false, wire.ErrCorrupt
 	}

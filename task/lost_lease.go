@@ -11,7 +11,7 @@ import "strconv"
 // its lost leases, and is quarantined as a dead letter when the count reaches MaxLostLeases. The
 // count restarts when an attempt ends normally or records progress in its journal.
 
-// isolateAfterLost is the number of lost leases from which a task is isolated: no session holds it
+// isolateAfterLost is the fewest lost leases at which a task is isolated: no session holds it
 // together with another task that has lost a lease or had a worker death. This helps to tell which
 // task crashes workers; see isolation.go.
 const isolateAfterLost = 2

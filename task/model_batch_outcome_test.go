@@ -50,6 +50,12 @@ func (m *model) batchFailure(b *modelBatch) task.BatchFailure {
 			return failure
 		}
 	}
+	n := m.batchCounts(b)
+	waits := b.Callbacks[task.CallbackSuccess].State == task.CallbackWaiting
+	if failure.Dropped = n.Cancelled + n.Deleted; m.level >= rerunLevel && waits && !b.Expired && failure.Dropped > 0 {
+		failure.Callback = task.CallbackSuccess
+		return failure
+	}
 	return task.BatchFailure{}
 }
 
@@ -116,6 +122,9 @@ func (m *model) countFormerHolder(key modelKey, n task.NewTask, code task.Code) 
 	if m.level < task.LevelBatchOutcome || code != task.Existing || !inRange || h.countedBy == n.Batch || m.owns(h.holder, key) {
 		return
 	}
+	if m.level >= rerunLevel && h.creator != n.AddedBy.ID {
+		return
+	}
 	h.countedBy = n.Batch
 	m.keys[key] = h
 	if m.live[h.holder] != nil {
@@ -141,7 +150,7 @@ func TestFanOutModel(t *testing.T) {
 		nightly := &task.TaskGroup{Kind: task.BatchGroup, Tasks: []task.NewTask{*report}}
 		nightly.Callbacks[task.CallbackSuccess] = report
 		g.apply(t, 1,
-			&task.RaiseFeatureLevel{Level: some(r, "level", task.LevelBatchOutcome, task.LevelBatchOutcome, task.LevelBatchOutcome-1)},
+			&task.RaiseFeatureLevel{Level: some(r, "level", task.SupportedLevel, task.LevelBatchOutcome, task.LevelBatchOutcome-1)},
 			&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}},
 			&task.PutSchedule{Name: "s", Spec: task.ScheduleSpec{Expression: "@every 60s"}, Group: nightly, Policy: task.SchedulePolicy{Overlap: task.OverlapAllow}},
 			&task.TriggerSchedule{Name: "s"},

@@ -1,6 +1,7 @@
 package task_test
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"testing"
@@ -22,6 +23,7 @@ type modelBatch struct {
 	members    []*modelTask
 	cancelling bool
 	below      task.ID // a cancellation covers tasks with lower IDs
+	creator    task.ID
 	active     task.Time
 	seen       task.Counts
 	since      [3]task.Time // time of each callback's first refusal
@@ -56,6 +58,9 @@ func (m *model) createBatch(c *task.CreateBatch) task.Result {
 		b.Owner = *c.Owner
 	}
 	b.Schedule = m.scheduleBehind(m.live[c.CreatedBy])
+	if m.level >= rerunLevel {
+		b.creator = cmp.Or(c.CreatedBy, c.ClaimedBy)
+	}
 	m.batches[b.ID] = b
 	return task.Result{Items: []task.Item{{ID: b.ID}}}
 }
@@ -92,7 +97,7 @@ func (m *model) cancelBatch(id task.ID) task.Result {
 // acceptsFrom reports whether a lease is that of a running member, which may add tasks to its closed batch.
 func (m *model) addsToBatch(by task.LeaseRef, b *modelBatch) bool {
 	t := m.live[by.ID]
-	return !b.Cancelled && slices.Contains(b.members, t) && t.State == task.Running && t.Token == by.Token
+	return !b.Cancelled && slices.Contains(b.members, t) && t.isHeldUnder(by.Token)
 }
 
 // join adds the existing task that a unique key returned to the requested batch, once.
@@ -354,6 +359,8 @@ func (r random) createBatch() task.Command {
 	}
 	if r.m.level >= task.LevelBatchOutcome && r.number("created by a handler", 0, 1) == 1 {
 		c.CreatedBy = r.id("creator", task.Running)
+	} else if r.m.level >= rerunLevel {
+		c.ClaimedBy = rarely(r, 2, "claimed by", func() task.ID { return r.id("creator", task.Running) })
 	}
 	for k := range c.Callbacks {
 		if r.number("callback", 0, 2) > 0 {

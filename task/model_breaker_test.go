@@ -105,10 +105,19 @@ func (m *model) closeBreaker(q *modelQueue, target task.HoldTarget) {
 	}
 }
 
+// isPlainSnooze reports whether the handler itself has chosen to snooze, without a hold.
+func isPlainSnooze(o task.Outcome) bool {
+	return o.Kind == task.OutcomeSnooze && o.Hold == nil && len(o.Data) == 0 && o.Revoke == task.NotRevoked
+}
+
+// isNoProbe reports whether a lease is the first attempt of a failure task under a fair key's breaker.
+func (m *model) isNoProbe(t *modelTask) bool {
+	return m.level >= rerunLevel && t.Failure != nil && len(t.Errors) == 0 && m.breakerTarget(t).Scope == task.HoldKey
+}
+
 func (m *model) closeOnSuccess(t *modelTask, o task.Outcome) {
-	plainSnooze := o.Kind == task.OutcomeSnooze && o.Hold == nil && len(o.Data) == 0 && o.Revoke == task.NotRevoked
 	isReport := t.Failure != nil && m.breakerTarget(t).Scope == task.HoldKey && m.level >= inheritedKeysLevel
-	if (o.Kind == task.OutcomeComplete || plainSnooze) && !isReport {
+	if (o.Kind == task.OutcomeComplete || isPlainSnooze(o)) && !isReport {
 		m.closeBreaker(m.queueOf(t), m.breakerTarget(t))
 	}
 }
@@ -149,7 +158,7 @@ func (m *model) advanceBreakers() {
 // probeFor returns the task that a session receives in place of next.
 func (m *model) probeFor(s *modelSession, next *modelTask) *modelTask {
 	b := m.queueOf(next).openBreaker(m.breakerTarget(next))
-	if b == nil || b.probes%2 == 0 {
+	if b == nil || b.probes%2 == 0 || m.isNoProbe(next) {
 		return next
 	}
 	var newest *modelTask
@@ -165,7 +174,7 @@ func (m *model) probeFor(s *modelSession, next *modelTask) *modelTask {
 }
 
 func (m *model) countProbe(t *modelTask) {
-	if b := m.queueOf(t).openBreaker(m.breakerTarget(t)); b != nil {
+	if b := m.queueOf(t).openBreaker(m.breakerTarget(t)); b != nil && !m.isNoProbe(t) {
 		b.probes++
 		b.activeAt = m.now
 		m.pauseTarget(b)

@@ -57,8 +57,14 @@ func TestModelGeneratesEveryOption(t *testing.T) {
 			&task.RaiseFeatureLevel{Level: task.SupportedLevel},
 			&task.OpenSession{Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}},
 			&task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}}},
+			&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", DependsOn: []task.ID{1}}}},
 			&task.Lease{Session: 1, Max: 1},
 			&task.Finish{Outcomes: []task.Outcome{{ID: 1, Token: 1}}},
+			&task.Tick{},
+			&task.PutSchedule{Name: "hourly", Template: task.NewTask{Queue: "q"}},
+			&task.TriggerSchedule{Name: "hourly"},
+			&task.Lease{Session: 1, Max: 2},
+			&task.Finish{Outcomes: []task.Outcome{{ID: 2, Token: 2}, {ID: 4, Token: 3}}},
 		})
 		for range 20 {
 			command := random{t, m}.command(false)

@@ -117,6 +117,8 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 	if p := m.live[n.SpawnedBy]; p != nil && p.ID == n.AddedBy.ID && p.Queue == q.Name && m.level >= inheritedKeysLevel {
 		n.FairKey = cmp.Or(n.FairKey, p.FairKey)
 	}
+	m.outdate(n, nil)
+	n.UniqueWindow = m.windowOf(key, n)
 	t := m.newTask(q, n)
 	never := m.enterDependencies(t, n, workflow)
 	if owned && m.follows(holder, n) {
@@ -132,6 +134,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 	}
 	m.startPeriod(t, n.GiveUpAfter, runAt)
 	m.live[t.ID] = t
+	m.enterInputs(t, n.Inputs)
 	if b, ok := m.batches[n.Batch]; ok {
 		b.members = append(b.members, t)
 		if adder := m.live[n.AddedBy.ID]; adder != nil && adder.Batch == b.ID {
@@ -158,6 +161,9 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 
 // unfinishedParents are the parents that a new task has to wait for, each once.
 func (m *model) unfinishedParents(n task.NewTask) ([]task.ID, task.Code) {
+	if n.Inputs != nil && n.RetryOf == 0 {
+		return nil, task.Invalid
+	}
 	var waits []task.ID
 	for _, e := range edgesOf(n) {
 		parent, live := m.live[e.Parent]

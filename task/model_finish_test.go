@@ -1,6 +1,8 @@
 package task_test
 
 import (
+	"cmp"
+	"fmt"
 	"math"
 	"math/big"
 	"testing"
@@ -17,6 +19,10 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 	if t.State != task.Running || t.Token != o.Token || (o.Session != 0 && o.Session != t.Session) {
 		return task.Item{ID: o.ID, Code: task.StaleToken, State: t.State}
 	}
+	if t.IsOverdue() && o.Kind != task.OutcomeUnstarted && o.Revoke != task.RevokedUnlisted {
+		m.timeOut(t)
+		return task.Item{ID: o.ID, Code: task.StaleToken, State: cmp.Or(m.live[o.ID], &modelTask{}).State}
+	}
 	if o.Kind == task.OutcomeUnstarted && !t.canUndo() {
 		o.Kind = task.OutcomeRelease
 	}
@@ -25,6 +31,9 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 	}
 	holdsKey := m.holdOwnKey(t, o)
 	m.closeOnSuccess(t, o)
+	if isPlainSnooze(o) {
+		m.startTrials(t, 0)
+	}
 	if o.Kind != task.OutcomeComplete && o.Revoke != task.NotRevoked {
 		m.revoke(t, o.Revoke)
 	}
@@ -40,6 +49,10 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 	case task.OutcomeFailPermanent:
 		m.fail(t, task.CausePermanent, string(o.Data), 0)
 	case task.OutcomeSnooze:
+		if m.level >= rerunLevel && m.overtaken(t) {
+			m.giveWay(t)
+			break
+		}
 		if o.Delay <= 0 {
 			m.requeue(t)
 			break
@@ -67,11 +80,40 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 	return task.Item{ID: o.ID, State: t.State}
 }
 
+// isHeldUnder reports whether a token may act for a task.
+func (t *modelTask) isHeldUnder(token uint64) bool {
+	return t.State == task.Running && t.Token == token && !t.IsOverdue()
+}
+
+// reachTimeout ends an attempt, unless that could hide a dead worker.
+func (m *model) reachTimeout(t *modelTask) {
+	switch {
+	case m.level >= rerunLevel && t.MaxWorkerDeaths == 1:
+		t.Deadline = 0
+	case m.level >= rerunLevel && t.Failures+1 >= t.MaxAttempts:
+		t.Deadline = 0
+		m.effects.Overdue = append(m.effects.Overdue, task.StopRequest{Session: t.Session, Lease: task.LeaseRef{ID: t.ID, Token: t.Token}})
+	default:
+		m.timeOut(t)
+	}
+}
+
+func (m *model) timeOut(t *modelTask) {
+	if m.level >= 9 {
+		t.Unreached = task.Unreached{}
+	}
+	if m.revoke(t, task.RevokedTimeout); m.cancelIfStopping(t) {
+		return
+	}
+	m.fail(t, task.CauseTimeout, fmt.Sprintf("attempt timed out after %.3f s", float64(t.Timeout)/float64(second)), 0)
+}
+
 // fail records a failed attempt. The task backs off, or becomes a dead letter if it has no attempts left.
 func (m *model) fail(t *modelTask, cause task.Cause, text string, atLeast task.Duration) {
 	if cause != task.CausePermanent {
 		m.countForBreaker(t, text)
 	}
+	m.startTrials(t, 1)
 	t.Failures++
 	t.LostLeases = 0
 	m.queueOf(t).Failures++
@@ -79,15 +121,16 @@ func (m *model) fail(t *modelTask, cause task.Cause, text string, atLeast task.D
 	if atLeast == 0 {
 		m.noteFailure(t)
 	}
-	if m.overtaken(t) {
-		m.toHistory(t, task.Cancelled, task.ReasonReplaced)
+	overtaken := m.overtaken(t)
+	if overtaken && !m.mustReport(t, cause) {
+		m.giveWay(t)
 		return
 	}
 	m.endLease(t)
 	switch {
 	case cause == task.CausePermanent:
 		m.toDeadLetter(t, task.ReasonFailed)
-	case t.Failures >= t.MaxAttempts:
+	case overtaken || t.Failures >= t.MaxAttempts:
 		m.toDeadLetter(t, task.ReasonExhausted)
 	default:
 		m.toWaiting(t, m.now+max(m.backoff(t), atLeast))
@@ -141,7 +184,7 @@ func (m *model) progressOne(p task.ProgressItem) task.Item {
 	if !live {
 		return task.Item{ID: p.ID, Code: task.NotLive}
 	}
-	if t.State != task.Running || t.Token != p.Token {
+	if !t.isHeldUnder(p.Token) {
 		return task.Item{ID: p.ID, Code: task.StaleToken, State: t.State}
 	}
 	t.Progress = task.ProgressNote{At: m.now, Percent: p.Percent, Message: p.Message[:min(len(p.Message), maxProgressText)]}

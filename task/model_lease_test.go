@@ -179,9 +179,12 @@ func (m *model) expireOne(e task.Expiry) task.Item {
 	m.announceReserved(e.Session)
 	m.forgetUnreached(e.Session)
 	for _, t := range m.leases(e.Session) {
+		started := slices.Contains(e.Started, t.Token) || slices.Contains(m.session(e.Session).started, t.Token)
 		switch {
 		case m.cancelIfStopping(t):
-		case slices.Contains(e.Started, t.Token), slices.Contains(m.session(e.Session).started, t.Token):
+		case started && t.IsOverdue() && t.MaxWorkerDeaths > 1:
+			m.timeOut(t)
+		case started:
 			m.workerDied(t, "the worker stopped answering")
 		default:
 			m.loseLease(t)
@@ -252,6 +255,7 @@ func (m *model) drainSession(c *task.DrainSession) task.Result {
 }
 
 func (m *model) workerDied(t *modelTask, text string) {
+	m.startTrials(t, 1)
 	t.WorkerDeaths++
 	m.addError(t, task.CauseWorkerLost, text)
 	if t.WorkerDeaths >= t.MaxWorkerDeaths {
@@ -292,17 +296,25 @@ func (m *model) quarantine(t *modelTask) {
 	m.toDeadLetter(t, task.ReasonPoison)
 }
 
-func (t *modelTask) nearLimit() bool {
-	return t.WorkerDeaths >= 2 || t.WorkerDeaths == 1 && t.MaxWorkerDeaths <= 2 || t.LostLeases >= 2
+// isolatedAt reports whether a task is isolated at a feature level.
+func (t *modelTask) isolatedAt(level uint32) bool {
+	deaths, lost, limit := int(t.WorkerDeaths), int(t.LostLeases), int(t.MaxWorkerDeaths)
+	switch {
+	case level < isolationLevel:
+		return deaths > 0 || lost >= 2
+	case level < rerunLevel:
+		return deaths >= 2 || deaths == 1 && limit <= 2 || lost >= 2
+	}
+	return deaths > 0 && 2*deaths >= limit || lost >= 2 && 2*lost >= limit
 }
 
 // apart reports whether two tasks may not share a session.
 func (m *model) apart(a, b *modelTask) bool {
 	if m.level < isolationLevel {
-		return (a.WorkerDeaths > 0 || a.LostLeases >= 2) && (b.WorkerDeaths > 0 || b.LostLeases >= 2)
+		return a.isolatedAt(m.level) && b.isolatedAt(m.level)
 	}
 	involved := func(t *modelTask) bool { return t.WorkerDeaths > 0 || t.LostLeases > 0 }
-	return a.nearLimit() && involved(b) || b.nearLimit() && involved(a)
+	return a.isolatedAt(m.level) && involved(b) || b.isolatedAt(m.level) && involved(a)
 }
 
 func (m *model) lease(c *task.Lease) task.Result {
@@ -325,6 +337,7 @@ func (m *model) lease(c *task.Lease) task.Result {
 		again := t.Token != 0
 		m.toRunning(t, s)
 		m.countProbe(t)
+		m.receive(t)
 		r.Items = append(r.Items, task.Item{ID: t.ID, Other: t.Token, State: t.State})
 		r.Leased = append(r.Leased, m.leased(t.Task, again))
 	}

@@ -43,6 +43,7 @@ func (m *model) startOperation(c *task.StartOperation) task.Result {
 	o := &task.Operation{ID: m.lastID, OperationPlan: p, Stage: 3, StartedAt: m.now, UpdatedAt: m.now, NextAt: m.now}
 	if p.CanaryWait > 0 {
 		o.Stage = 1
+		o.HasTrials = m.level >= rerunLevel
 	}
 	if m.level >= task.LevelCorrected && p.Action != task.OperationRetry && !p.States[0].Finished() {
 		o.Cursor = task.OperationCursor{A: uint64(o.ID), B: 1} // from the newest to the oldest
@@ -83,6 +84,8 @@ func (m *model) stepOperation(c *task.StepOperation) task.Result {
 		return task.Result{Code: code}
 	case m.suspended(), o.Cursor != c.From:
 		return task.Result{Code: task.WrongState}
+	case o.State == task.OperationWaiting && o.HasTrials:
+		return m.evaluateTrials(o)
 	case o.State == task.OperationWaiting:
 		return m.evaluateCanary(o)
 	case len(c.Tasks) > min(task.MaxOperationStep, stageSize(o)-len(o.Canary)) || len(c.Failed) > task.MaxOperationStep:
@@ -118,9 +121,9 @@ func (m *model) operationFailed(o *task.Operation, e task.OperationError) {
 
 // operate changes a task if it is older than the operation and still in the state in which it matched.
 func (m *model) operate(o *task.Operation, t task.OperationTask) {
-	if o.KeepDependencies && t.State == task.DeadLetter && m.lacksParent(t.ID) {
+	if code := m.guard(t.ID); o.KeepDependencies && t.State == task.DeadLetter && code != task.OK {
 		o.Matched++
-		o.DependencyFailed++
+		o.Guarded.Add(code)
 		return
 	}
 	if t.ID >= o.ID || !slices.Contains(o.States, t.State) {
@@ -159,6 +162,9 @@ func (m *model) operate(o *task.Operation, t task.OperationTask) {
 	if o.Stage < 3 {
 		o.Canary = append(o.Canary, t.ID)
 		o.CanarySetbacks = append(o.CanarySetbacks, setbacks(m.live[t.ID]))
+		if o.HasTrials {
+			o.Trials = append(o.Trials, task.Trial{})
+		}
 	}
 }
 
@@ -178,14 +184,24 @@ func (m *model) evaluateCanary(o *task.Operation) task.Result {
 	if open > 0 && m.now < o.NextAt {
 		return task.Result{Code: task.WrongState}
 	}
+	m.endStage(o, failed)
+	return task.Result{}
+}
+
+func isTooMany(o *task.Operation, failed int) bool {
+	return float64(failed)/float64(len(o.Canary)) > float64(o.CanaryFailures)/1000
+}
+
+// endStage continues or stops an operation whose canary stage has a result.
+func (m *model) endStage(o *task.Operation, failed int) {
 	o.CanaryTasks, o.CanaryFailed = uint32(len(o.Canary)), uint32(failed)
 	o.UpdatedAt, o.NextAt = m.now, m.now
-	if float64(failed)/float64(len(o.Canary)) > float64(o.CanaryFailures)/1000 {
+	if isTooMany(o, failed) {
 		m.endOperation(o, task.OperationStopped)
-		return task.Result{}
+		return
 	}
-	o.State, o.Canary, o.CanarySetbacks, o.Stage = task.OperationRunning, nil, nil, o.Stage+1
-	return task.Result{}
+	o.State, o.Stage = task.OperationRunning, o.Stage+1
+	o.Canary, o.CanarySetbacks, o.Trials = nil, nil, nil
 }
 
 func (m *model) abortOperation(c *task.AbortOperation) task.Result {
@@ -203,6 +219,7 @@ func (m *model) abortOperation(c *task.AbortOperation) task.Result {
 
 func (m *model) endOperation(o *task.Operation, as task.OperationState) {
 	o.State, o.Canary, o.CanarySetbacks, o.NextAt, o.EndedAt, o.UpdatedAt = as, nil, nil, 0, m.now, m.now
+	o.Trials = nil
 }
 
 // forgetOperations drops the operations whose retention has ended.

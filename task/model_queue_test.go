@@ -141,6 +141,7 @@ func (m *model) debounce(q *modelQueue, t *modelTask, n task.NewTask) task.Item 
 		return task.Item{ID: t.ID, Code: task.QueueFull}
 	}
 	t.Payload, t.PayloadLen = n.Payload, uint32(len(n.Payload))
+	m.outdate(n, t)
 	isType := func(l task.Label) bool { return l.Key == "rowlock.types" }
 	switch own := slices.DeleteFunc(slices.Clone(n.Labels), isType); {
 	case m.level < 6:

@@ -267,9 +267,9 @@ func (m *model) backfillSchedule(c *task.BackfillSchedule) task.Result {
 		return task.Result{Code: task.NoSuchSchedule}
 	}
 	if g := c.Guard; g != nil {
-		isBackfill := func(e task.LedgerEntry) bool { return e.Origin == task.FromBackfill }
+		isLate := func(e task.LedgerEntry) bool { return e.Origin == task.FromBackfill || e.Origin == task.FromRetry }
 		if g.LedgerNext > s.LedgerNext || g.LedgerNext < s.oldestKept || s.LedgerNext-g.LedgerNext > uint64(s.Policy.Ledger) ||
-			slices.ContainsFunc(s.ledger[g.LedgerNext-1:], isBackfill) {
+			slices.ContainsFunc(s.ledger[g.LedgerNext-1:], isLate) {
 			return task.Result{Code: task.ResolveAgain}
 		}
 	}

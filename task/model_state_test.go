@@ -188,6 +188,7 @@ func (m *model) remove(t *modelTask) {
 	m.retainOutcome(t, task.None)
 	delete(m.live, t.ID)
 	m.emit(t, task.Event{From: from, Reason: t.Reason})
+	m.endTrials(t, task.None)
 	m.memberEnded(t, task.None)
 	m.forgetOutcomes()
 	m.queueOf(t).Deleted++
@@ -282,6 +283,9 @@ func (m *model) changed(t *modelTask, from task.State) {
 	m.rerank(t, from)
 	m.watchRetention(t)
 	m.emit(t, task.Event{From: from, To: t.State, Reason: t.Reason})
+	if t.State == task.DeadLetter || t.State.Finished() {
+		m.endTrials(t, t.State)
+	}
 }
 
 // changeQueue moves a task to another queue.

@@ -87,6 +87,7 @@ func (m *model) revive(t *modelTask) {
 	t.Failures, t.WorkerDeaths, t.Attempt, t.LostLeases = 0, 0, 0, 0
 	t.Reason, t.DependsOn = task.NoReason, nil
 	t.AttemptBaseline = 0
+	t.seriesFailures = 0
 	if t.OriginQueue != "" {
 		m.changeQueue(t, m.ensureQueue(t.OriginQueue))
 		t.OriginQueue = ""
@@ -262,8 +263,8 @@ func (m *model) correct(c *task.Correct) task.Item {
 		return task.Item{ID: c.ID, Code: task.WrongState, State: t.State}
 	case !live || m.sweep(t):
 		return task.Item{ID: c.ID, Code: task.NotLive}
-	case c.KeepDependencies && m.lacksParent(c.ID):
-		return task.Item{ID: c.ID, Code: task.DependencyFailed, State: t.State}
+	case c.KeepDependencies && m.guard(c.ID) != task.OK && m.guard(c.ID) != task.UniqueTaken: // it may move to a free key
+		return task.Item{ID: c.ID, Code: m.guard(c.ID), State: t.State}
 	}
 	q := m.ensureQueue(cmp.Or(c.Queue, t.OriginQueue, t.Queue))
 	payload := t.Payload

@@ -73,6 +73,7 @@ type model struct {
 	ordinal    uint32            // of the entry's next event
 	events     []task.Event
 	kept       map[task.ID]task.ParentOutcome // outcomes of ended tasks that live tasks depend on
+	received   map[task.ID]task.Inputs        // what each task received with its last lease
 	workflows  []*modelWorkflow               // by ID
 	archived   task.Archived
 	leaving    []*modelTask     // tasks that count as ended while a graph is validated
@@ -96,6 +97,10 @@ type modelTask struct {
 	holds      bool // it has started, and holds its singleton key until it ends
 
 	order modelOrder
+
+	outdated       bool         // a later task has taken its unique key with a newer payload
+	seriesFailures int          // of the predecessors that gave way to it
+	copied         *task.Inputs // what its original received, if it is a copy
 
 	backfilled bool
 	streak     modelStreakRef
@@ -149,6 +154,7 @@ type modelHold struct {
 
 	incomplete bool    // the holder ended without completing
 	countedBy  task.ID // the last batch that counted it besides its own
+	creator    task.ID // the task that created its own batch
 }
 
 func newModel() *model {
@@ -161,6 +167,7 @@ func newModel() *model {
 		fairKeys:  map[modelKey]*modelFairKey{},
 		sticky:    map[modelKey]uint64{},
 		kept:      map[task.ID]task.ParentOutcome{},
+		received:  map[task.ID]task.Inputs{},
 		batches:   map[task.ID]*modelBatch{},
 	}
 }
@@ -180,7 +187,9 @@ func (m *model) apply(
 	m.ordinal = 0
 	var results []task.Result
 	for _, c := range commands {
+		dead := m.liveWhere(func(t *modelTask) bool { return t.State == task.DeadLetter })
 		results = append(results, m.execute(c))
+		m.checkRetriedKeys(c, dead)
 		m.leaveSchedules()
 		m.enqueueCallbacks()
 		m.admitFailureTasks()
@@ -229,8 +238,8 @@ func (m *model) execute(c task.Command) task.Result {
 		return items(c.IDs, m.cancelOne)
 	case *task.Retry:
 		return items(c.IDs, func(id task.ID) task.Item {
-			if c.KeepDependencies && m.lacksParent(id) {
-				return task.Item{ID: id, Code: task.DependencyFailed, State: task.DeadLetter}
+			if code := m.guard(id); c.KeepDependencies && code != task.OK {
+				return task.Item{ID: id, Code: code, State: task.DeadLetter}
 			}
 			return m.retryOne(id)
 		})
@@ -401,14 +410,12 @@ func (m *model) raiseFeatureLevel(c *task.RaiseFeatureLevel) task.Result {
 	if c.Level < m.level {
 		return task.Result{Code: task.Invalid}
 	}
-	if m.level < isolationLevel && c.Level >= isolationLevel {
-		for _, q := range m.allQueues() {
-			freed := m.liveWhere(func(t *modelTask) bool {
-				return t.State == task.Pending && t.Queue == q.Name && t.WorkerDeaths > 0 && !t.nearLimit()
-			})
-			if len(freed) > 0 {
-				m.announce(q.Name)
-			}
+	for _, q := range m.allQueues() {
+		freed := m.liveWhere(func(t *modelTask) bool {
+			return t.State == task.Pending && t.Queue == q.Name && t.isolatedAt(m.level) && !t.isolatedAt(c.Level)
+		})
+		if len(freed) > 0 {
+			m.announce(q.Name)
 		}
 	}
 	if m.level < cutLevel && c.Level >= cutLevel {

@@ -1,7 +1,6 @@
 package task_test
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -46,7 +45,7 @@ func (m *model) request(c *task.Request) task.Result {
 func (m *model) answerAgain(r *modelRequest) task.Result {
 	result := task.Result{Code: r.code, Items: r.items, Replayed: true}
 	for _, l := range r.leases {
-		if t, live := m.live[l.ID]; live && t.State == task.Running && t.Token == l.Token {
+		if t, live := m.live[l.ID]; live && t.isHeldUnder(l.Token) {
 			result.Leased = append(result.Leased, m.leased(t.Task, true))
 		}
 	}
@@ -140,13 +139,7 @@ func (m *model) fire(t *modelTask) {
 	switch {
 	case m.sweep(t):
 	case t.State == task.Running:
-		if m.level >= 9 {
-			t.Unreached = task.Unreached{}
-		}
-		if m.revoke(t, task.RevokedTimeout); m.cancelIfStopping(t) {
-			return
-		}
-		m.fail(t, task.CauseTimeout, fmt.Sprintf("attempt timed out after %.3f s", float64(t.Timeout)/float64(second)), 0)
+		m.reachTimeout(t)
 	case t.ExpiresAt != 0 && t.Token != 0 && m.level >= task.LevelCorrected: // it started before its TTL ended
 		t.ExpiresAt = 0
 	case t.ExpiresAt != 0 && t.ExpiresAt <= m.now || m.gaveUp(t): // even if its run time has also come

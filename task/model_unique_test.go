@@ -1,6 +1,7 @@
 package task_test
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/rowlock/rowlock/task"
@@ -27,6 +28,7 @@ func (m *model) rememberKind(key modelKey, t *modelTask, incomplete bool) {
 		h.kind = new(t.Kind)
 		h.incomplete = incomplete
 		h.countedBy = t.lastJoined
+		h.creator = cmp.Or(m.batches[t.Batch], &modelBatch{}).creator
 		m.keys[key] = h
 	}
 }
@@ -93,6 +95,28 @@ func (m *model) overtaken(t *modelTask) bool {
 	}
 	waiting := m.liveWhere(func(other *modelTask) bool { return other.waitsFor(t.ID) })
 	return len(waiting) == 1 && waiting[0].Predecessor == t.ID && m.owns(waiting[0].ID, modelKey{t.QueueNumber, t.UniqueKey})
+}
+
+// mustReport reports whether an overtaken task that has failed becomes a dead letter.
+func (m *model) mustReport(t *modelTask, cause task.Cause) bool {
+	return m.level >= rerunLevel && (cause == task.CausePermanent || t.seriesFailures+int(t.Failures) >= int(t.MaxAttempts))
+}
+
+// giveWay cancels an overtaken task, whose successor continues its series.
+func (m *model) giveWay(t *modelTask) {
+	if m.level >= rerunLevel {
+		successor := m.live[m.keys[modelKey{t.QueueNumber, t.UniqueKey}].holder]
+		successor.seriesFailures = cmp.Or(t.seriesFailures+int(t.Failures), successor.seriesFailures)
+	}
+	m.toHistory(t, task.Cancelled, task.ReasonReplaced)
+}
+
+// windowOf returns the window with which a new task takes a key. A debounce shortens no open window.
+func (m *model) windowOf(key modelKey, n task.NewTask) task.Duration {
+	if m.level < rerunLevel || n.UniqueMode != task.UniqueDebounce {
+		return n.UniqueWindow
+	}
+	return max(n.UniqueWindow, m.keys[key].until-m.now)
 }
 
 // debounceRunning draws a debounce that meets a running task, which few other enqueues do.

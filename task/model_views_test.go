@@ -74,6 +74,7 @@ func compareTasks(t reporter, r *replica, m *model) {
 			same(t, fmt.Sprintf("lease of task %d", id), []uint64{session, token}, []uint64{want.Session, want.Token})
 		}
 		comparePosition(t, r, m, id)
+		same(t, fmt.Sprintf("refusal of the key of task %d", id), r.machine.View().KeyRefusal(id).Code, m.keyRefusal(id))
 	}
 	compareList(t, r, m)
 	compareSearches(t, r, m)
@@ -258,8 +259,10 @@ func (m *model) queueView(q *modelQueue) task.Queue {
 func (t *modelTask) lane() string {
 	risk := ""
 	switch {
-	case t.nearLimit():
+	case t.isolatedAt(rerunLevel):
 		risk = "near its limit"
+	case t.isolatedAt(isolationLevel):
+		risk = "two deaths or lost leases"
 	case t.WorkerDeaths > 0:
 		risk = "one death"
 	case t.LostLeases > 0:
@@ -272,11 +275,15 @@ func compareSessions(t reporter, r *replica, m *model) {
 	t.Helper()
 	var want []task.Session
 	for _, s := range m.sessions {
-		view, refs, stopping := s.Session, []task.LeaseRef(nil), []task.LeaseRef(nil)
+		view := s.Session
+		var refs, stopping, overdue []task.LeaseRef
 		for _, l := range m.leases(s.ID) {
 			view.Running++
 			view.Digest ^= task.LeaseDigest(l.Token)
 			refs = append(refs, task.LeaseRef{ID: l.ID, Token: l.Token})
+			if l.IsOverdue() {
+				overdue = append(overdue, task.LeaseRef{ID: l.ID, Token: l.Token})
+			}
 			if m.stopping(l) {
 				stopping = append(stopping, task.LeaseRef{ID: l.ID, Token: l.Token})
 			}
@@ -286,6 +293,7 @@ func compareSessions(t reporter, r *replica, m *model) {
 		same(t, fmt.Sprintf("session %d", s.ID), got, view)
 		same(t, fmt.Sprintf("leases of session %d", s.ID), r.machine.View().SessionLeases(s.ID), refs)
 		same(t, fmt.Sprintf("leases of session %d that are to stop", s.ID), r.machine.View().Stopping(s.ID), stopping)
+		same(t, fmt.Sprintf("overdue leases of session %d", s.ID), r.machine.View().OverdueLeases(s.ID), overdue)
 		same(t, fmt.Sprintf("unrecorded leases of session %d", s.ID), r.machine.View().UnrecordedLeases(s.ID), m.unrecordedLeases(s))
 		n, digest, ok := r.machine.View().SessionHeld(s.ID)
 		same(t, fmt.Sprintf("held by session %d", s.ID), []any{n, digest, ok}, []any{int(view.Running), view.Digest, true})

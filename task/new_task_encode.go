@@ -49,6 +49,7 @@ const (
 	hasGiveUp
 	hasCost
 	hasValueTypes // the journal field of levelValueTypes
+	hasInputs
 
 	presenceEnd // the lowest unassigned bit
 )
@@ -87,6 +88,7 @@ func (t *NewTask) presence() uint64 {
 	set(hasGiveUp, t.GiveUpAfter != 0)
 	set(hasCost, t.Cost != 0)
 	set(hasValueTypes, t.usesValueTypes())
+	set(hasInputs, t.Inputs != nil)
 	return present
 }
 
@@ -182,6 +184,9 @@ func (t *NewTask) append(b []byte) []byte {
 	}
 	if present&hasValueTypes != 0 {
 		b = t.appendValueTypes(b)
+	}
+	if present&hasInputs != 0 {
+		b = t.Inputs.append(b)
 	}
 	return b
 }
@@ -282,6 +287,9 @@ func (t *NewTask) read(r *reader) {
 	}
 	if present&hasValueTypes != 0 {
 		t.readValueTypes(r)
+	}
+	if present&hasInputs != 0 {
+		t.Inputs = r.inputs()
 	}
 
 	// These options are booleans, so the presence bit is the whole value.

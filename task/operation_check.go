@@ -30,7 +30,7 @@ func (c *checker) operation(id ID, op *operation) {
 		c.report("operations", id, "it isn't found by its ID, or wasn't started yet")
 	}
 
-	handled := op.Changed + op.Skipped + op.Failed + op.DependencyFailed
+	handled := op.Changed + op.Skipped + op.Failed + op.Guarded.Total()
 	c.expect("operations", id, "the number of tasks that matched", int64(op.Matched), int64(handled))
 	c.expect("operations", id, "the number of errors",
 		int64(len(op.Errors)), int64(min(op.Failed, maxOperationErrors)))
@@ -56,6 +56,13 @@ func (c *checker) canary(op *operation) {
 			tasks, limit, op.Changed)
 	case op.State == OperationWaiting && (tasks < limit || limit == 0):
 		c.report("operations", op.ID, "it is waiting before its canary has reached %d tasks", limit)
+	}
+
+	if op.HasTrials {
+		c.expect("operations", op.ID, "the number of its trials", int64(len(op.Trials)), int64(tasks))
+	}
+	if isListed := c.m.operations.trying[op.ID] == op; isListed != (len(op.Trials) > 0) {
+		c.report("operations", op.ID, "the index of operations with trials is wrong about it")
 	}
 
 	for _, id := range op.Canary {

@@ -36,25 +36,56 @@ func encodeOperation(m *Machine, b []byte, k recordKey) []byte {
 // fields (tail.go).
 const operationVersionTagged = 2
 
-// tagDependencyFailed is present if the operation has KeepDependencies set. The tag is followed by
-// the counter Operation.DependencyFailed.
-const tagDependencyFailed = 1
+// The tags of an operation's record.
+const (
+	tagDependencyFailed = iota + 1 // Guarded.DependencyFailed; present if KeepDependencies is set
+	tagKeysGuarded                 // Guarded.KeyHeld and Guarded.KeyOutdated; requires levelKeyGuard
+	tagTrials                      // a Trial for each canary task; present if HasTrials is set
+)
 
 func (o *operation) appendTags(b []byte) []byte {
 	if o.KeepDependencies {
 		b = append(b, tagDependencyFailed)
-		b = wire.AppendUint(b, o.DependencyFailed)
+		b = wire.AppendUint(b, o.Guarded.DependencyFailed)
+	}
+	if o.Guarded.KeyHeld > 0 || o.Guarded.KeyOutdated > 0 {
+		b = append(b, tagKeysGuarded)
+		b = wire.AppendUint(b, o.Guarded.KeyHeld)
+		b = wire.AppendUint(b, o.Guarded.KeyOutdated)
+	}
+	if o.HasTrials {
+		b = append(b, tagTrials)
+		for _, trial := range o.Trials {
+			b = wire.AppendInt(b, trial.Since)
+			b = append(b, trial.Failures)
+			b = append(b, byte(trial.Verdict))
+		}
 	}
 	return b
 }
 
+// readTag reads an optional field. The canary tasks must have been read already.
 func (o *operation) readTag(tag byte, r *reader) {
-	if tag != tagDependencyFailed {
+	switch tag {
+	case tagDependencyFailed:
+		o.KeepDependencies = true
+		o.Guarded.DependencyFailed = r.Uint()
+	case tagKeysGuarded:
+		o.Guarded.KeyHeld = r.Uint()
+		o.Guarded.KeyOutdated = r.Uint()
+	case tagTrials:
+		o.HasTrials = true
+		o.Trials = nil
+		for range o.Canary {
+			o.Trials = append(o.Trials, Trial{
+				Since:    r.Int(),
+				Failures: r.ByteMax(maxTrialFailures),
+				Verdict:  Verdict(r.ByteMax(byte(TrialFailed))),
+			})
+		}
+	default:
 		r.Fail()
-		return
 	}
-	o.KeepDependencies = true
-	o.DependencyFailed = r.Uint()
 }
 
 // append encodes an operation for the state file and the hash.
@@ -165,6 +196,9 @@ func (l *Loader) loadOperation(id uint64, value []byte) error {
 	m.operations.all[op.ID] = op
 	m.operations.newest = op.ID
 	m.operations.hashes.Changed(op)
+	if len(op.Trials) > 0 {
+		m.operations.trying[op.ID] = op
+	}
 	if !op.State.Ended() {
 		m.operations.unfinished++
 		return nil

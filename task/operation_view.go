@@ -12,6 +12,7 @@ func (o *operation) view() Operation {
 	view.Errors = slices.Clone(o.Errors)
 	view.Canary = slices.Clone(o.Canary)
 	view.CanarySetbacks = slices.Clone(o.CanarySetbacks)
+	view.Trials = slices.Clone(o.Trials)
 	return view
 }
 
@@ -57,7 +58,20 @@ func (v View) NewestOperation() ID { return v.m.operations.newest }
 
 // CanaryOf returns how many of an operation's canary tasks have a known result, and how many of
 // them failed again.
-func (v View) CanaryOf(op *Operation) (known, failed int) { return op.countCanaryResults(v.m) }
+func (v View) CanaryOf(op *Operation) (known, failed int) {
+	result := op.judgeStage(v.m)
+	return len(op.Canary) - result.undecided, result.failed
+}
+
+// UnstartedTrials returns the canary tasks whose waits have not begun, because they have not started.
+func (v View) UnstartedTrials(op *Operation) (ids []ID) {
+	for i, trial := range op.Trials {
+		if verdict, endsAt := trial.judge(v.m, op.Canary[i], op.CanaryWait); verdict == Undecided && endsAt == 0 {
+			ids = append(ids, op.Canary[i])
+		}
+	}
+	return ids
+}
 
 func (t *operationTable) usage() Usage {
 	return refusingLimit("operations", t.unfinished, MaxOperations)

@@ -249,6 +249,9 @@ func (t *NewTask) estimateUse() QuotaUse {
 	memory += (len(t.DependsOn) + len(t.Edges)) * edgeFootprint
 	memory += labelsSize(t.Labels) + labelsSize(t.Require)
 	memory += t.OnFailure.Size() + t.Failure.Size()
+	if t.Inputs != nil {
+		memory += len(t.Inputs.Schedule) + len(t.Inputs.Parents)*edgeFootprint
+	}
 	if t.GiveUpAfter != 0 || t.Cost != 0 {
 		memory += leadingColdBytes
 	}

@@ -126,6 +126,7 @@ var recordKinds = [kindEnd]recordKind{
 			(*checker).singletons,
 			(*checker).timers,
 			(*checker).blockedChildren,
+			(*checker).deadHolders,
 			(*checker).taskHashes,
 		},
 	},

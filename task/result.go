@@ -150,6 +150,9 @@ type Effects struct {
 	Stopping []StopRequest
 	// Cancelling lists the leases whose tasks were cancelled gracefully.
 	Cancelling []StopRequest
+	// Overdue lists the last attempts that have reached their timeout, and keep their lease until the
+	// leader knows that they have started; see lease_overdue.go.
+	Overdue []StopRequest
 
 	// Closed lists the sessions that ended.
 	Closed []uint64

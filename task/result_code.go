@@ -121,6 +121,8 @@ const (
 	RequestIDUsed
 	// SignalReceived refuses to repeat a step after which the task has received a signal.
 	SignalReceived
+	// KeyOutdated refuses to retry a task whose unique key a later task has taken with a newer payload.
+	KeyOutdated
 
 	codeCount
 )
@@ -156,6 +158,7 @@ var codeTexts = [codeCount]string{
 	SchedulePaused:    "the schedule was paused before the tick fired",
 	TimeRewinding:     "the cluster's time is being set back",
 	SignalReceived:    "the task received a signal after that step",
+	KeyOutdated:       "a later task has replaced it through its unique key",
 	TickRanEarly:      "the tick already ran while the cluster's time was ahead",
 	ScheduleEnded:     "the schedule had ended before the tick fired",
 	RequestIDUsed:     "the request ID was already used for tasks of other kinds: put the kind in the ID",

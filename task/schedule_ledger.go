@@ -41,11 +41,13 @@ const (
 	FromTrigger
 	// FromBackfill is a backfilled tick.
 	FromBackfill
+	// FromRetry is the copy of a finished run. It requires levelCopiedInputs.
+	FromRetry
 
 	originCount
 )
 
-var tickOriginNames = [originCount]string{"tick", "trigger", "backfill"}
+var tickOriginNames = [originCount]string{"tick", "trigger", "backfill", "retry"}
 
 // String returns the name that users see.
 func (o TickOrigin) String() string {
@@ -54,6 +56,10 @@ func (o TickOrigin) String() string {
 	}
 	return "invalid"
 }
+
+// IsLate reports whether the origin adds a run to a past tick. Such a run neither holds back a tick
+// nor counts for the schedule's health.
+func (o TickOrigin) IsLate() bool { return o == FromBackfill || o == FromRetry }
 
 // LedgerEntry records the outcome of a tick or of a run of missed ticks.
 type LedgerEntry struct {
@@ -185,6 +191,13 @@ func (s *schedule) recordTick(m *Machine, e LedgerEntry) {
 	m.dirty.ledger(s.id, k.first)
 	s.touch(m)
 	s.trimLedger(m)
+}
+
+// recordCopy records the copy of a finished task as another run of its tick, if the schedule exists.
+func (t *scheduleTable) recordCopy(m *Machine, tick tickRef, copied ID) {
+	if schedule := t.byName[tick.schedule]; schedule != nil {
+		schedule.recordTick(m, LedgerEntry{Nominal: tick.nominal, Outcome: TickFired, Origin: FromRetry, Task: copied})
+	}
 }
 
 // trimLedger drops the oldest blocks while the remaining ones hold at least policy.Ledger entries.

@@ -202,7 +202,7 @@ func (o *occurrence) append(b []byte) []byte {
 func (o *occurrence) read(r *reader) {
 	o.nominal = r.Int()
 	o.due = r.Int()
-	origin, offset := r.withOffset(uint64(originCount - 1))
+	origin, offset := r.withOffset(uint64(FromBackfill))
 	o.origin = TickOrigin(origin)
 	o.offset = offset
 }

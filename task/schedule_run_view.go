@@ -137,8 +137,8 @@ func (v View) RunHasFailed(name string, id ID, group GroupKind) bool {
 	case group == NoGroup && v.m.liveState(id) != None:
 		return v.m.liveState(id) == DeadLetter
 	case group != NoGroup && v.m.groupOf(id) == group:
-		// A group also counts as completed if its tasks were deleted, or cancelled one by one.
-		if state, ended := v.m.endOf(id, None); state != Completed {
+		// endOf also calls a group completed if its tasks were deleted, or cancelled one by one.
+		if state, ended := v.m.endOf(id, None); state != Completed || v.m.hasDroppedTasks(id) {
 			return ended
 		}
 	}
@@ -149,4 +149,55 @@ func (v View) RunHasFailed(name string, id ID, group GroupKind) bool {
 	}
 	i, found := schedule.runs.find(id)
 	return found && schedule.runs.ended[i].State != Completed
+}
+
+// GroupProgress describes what the tasks of a run that is a workflow or batch have done.
+type GroupProgress struct {
+	// HasWork reports that one of its tasks has completed, or is live and has completed a step.
+	HasWork bool
+	// First and Count are the range of IDs of the tasks with which it began.
+	First ID
+	Count int
+}
+
+// GroupProgress describes a workflow or batch, or returns false if it is no longer kept.
+func (v View) GroupProgress(id ID, group GroupKind) (progress GroupProgress, ok bool) {
+	if group == NoGroup || v.m.groupOf(id) != group {
+		return progress, false
+	}
+	progress.First, progress.Count = v.m.runIDRange(id, group)
+	progress.HasWork = v.m.runGroup(id).memberStates().Completed > 0
+	for rec := range v.m.liveRunTasks(id, group) {
+		progress.HasWork = progress.HasWork || v.m.journalOf(rec).hasDoneWork()
+	}
+	return progress, true
+}
+
+// HasDoneWork reports whether a live or finished task has completed a step or spawned a child.
+func (v View) HasDoneWork(t *Task) bool {
+	if slot := v.m.index.Get(t.ID); slot != 0 {
+		return v.m.journalOf(v.m.tasks.At(slot)).hasDoneWork()
+	}
+	return t.journal.hasDoneWork()
+}
+
+// hasDoneWork reports whether a new run would repeat something that the journal records.
+func (j journal) hasDoneWork() bool {
+	for _, e := range j.all() {
+		isDone := (e.kind() == EntryStep && e.state() == EntryDone) || e.kind() == EntryCheckpoint
+		if isDone || (e.kind() == EntryChild && e.child() != 0) {
+			return true
+		}
+	}
+	return false
+}
+
+// IsWholeRun reports whether a schedule's history has a task as the whole run of a tick.
+func (v View) IsWholeRun(name string, id ID) bool {
+	schedule, ok := v.m.schedules.byName[name]
+	if !ok {
+		return false
+	}
+	isItsRun := func(e LedgerEntry) bool { return e.Outcome == TickFired && e.Task == id && e.Group == NoGroup }
+	return slices.ContainsFunc(schedule.ledger.page(0 /* before */, len(schedule.ledger.blocks)*ledgerBlockEntries), isItsRun)
 }

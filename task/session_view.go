@@ -227,6 +227,14 @@ func (v View) Cancelling(session uint64) []LeaseRef {
 	})
 }
 
+// OverdueLeases returns a session's leases that have outlasted their timeouts, by ascending token.
+func (v View) OverdueLeases(id uint64) []LeaseRef {
+	if session, ok := v.m.sessions.get(id); !ok || session.overdue == 0 {
+		return nil
+	}
+	return v.leasesWhere(id, v.m.tasks.isOverdue)
+}
+
 func (v View) leasesWhere(session uint64, selects func(*record) bool) []LeaseRef {
 	var out []LeaseRef
 	s, ok := v.m.sessions.get(session)

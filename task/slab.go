@@ -80,8 +80,8 @@ type extra struct {
 	failures uint16
 	deaths   uint8
 
-	// lostLeases is a copy of cold.lostLeases, capped at isolateAfterLost, so that dispatch need not
-	// decode the cold fields.
+	// lostLeases is a copy of cold.lostLeases, capped at 255, so that dispatch need not decode the
+	// cold fields.
 	lostLeases uint8
 
 	reason Reason

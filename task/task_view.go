@@ -36,7 +36,7 @@ type Task struct {
 	GiveUpAt   Time // when its GiveUpAfter period ends, or 0
 	StartedAt  Time // of the last lease
 	FinishedAt Time // of a finished task or dead letter
-	Deadline   Time // of a running attempt
+	Deadline   Time // of a running attempt; see IsOverdue
 
 	// The lease: the right of one worker to run the task.
 	Token   uint64 // identifies the current or last lease
@@ -108,6 +108,10 @@ type Task struct {
 
 	missing *missingValues // see LacksValues
 }
+
+// IsOverdue reports whether the task's attempt has reached its timeout, and keeps its lease until the
+// worker answers or its session ends.
+func (t *Task) IsOverdue() bool { return t.State == Running && t.Timeout > 0 && t.Deadline == 0 }
 
 // Task returns a copy of a live task, or of one that has finished but is not yet in the state file.
 // If it returns false, the task may still be in the history on disk.

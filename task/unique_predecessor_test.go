@@ -52,9 +52,8 @@ func TestFailedPredecessorIsReplaced(t *testing.T) {
 	limited := reindex
 	limited.Timeout = second
 	for name, fail := range map[string]func(*direct, task.ID){
-		"failure":           func(d *direct, id task.ID) { d.end(id, task.OutcomeFail, 0) },
-		"permanent failure": func(d *direct, id task.ID) { d.end(id, task.OutcomeFailPermanent, 0) },
-		"timeout":           func(d *direct, _ task.ID) { d.clock += 2 * second },
+		"failure": func(d *direct, id task.ID) { d.end(id, task.OutcomeFail, 0) },
+		"timeout": func(d *direct, _ task.ID) { d.clock += 2 * second },
 	} {
 		d, old, next := debouncedRun(t, limited)
 		fail(d, old)
@@ -63,6 +62,76 @@ func TestFailedPredecessorIsReplaced(t *testing.T) {
 		got, _, _ := d.replicas[0].task(task.Task{ID: old, QueueNumber: 1, HistorySequence: 1, State: task.Cancelled})
 		same(t, name, []any{got.State, got.Reason, len(got.Errors)}, []any{task.Cancelled, task.ReasonReplaced, 1})
 	}
+}
+
+func TestPermanentFailureOfAPredecessorIsADeadLetter(t *testing.T) {
+	bothLevels(t, func(t *testing.T, s *stepping, changed bool) {
+		old := s.begin(reindex)
+		next := s.add(reindex)
+		s.finish(old, task.OutcomeFailPermanent, "bad document")
+		want := map[bool]task.State{false: task.None, true: task.DeadLetter}[changed]
+		s.expectStates("after the failure", map[task.ID]task.State{old.ID: want, next: task.Pending})
+		if changed {
+			s.finish(s.next(), task.OutcomeComplete, "")
+			same(t, "its retry", s.retryGuarded(old.ID), task.KeyOutdated)
+		}
+	})
+}
+
+func TestFailingSeriesHasADeadLetter(t *testing.T) {
+	bothLevels(t, func(t *testing.T, s *stepping, changed bool) {
+		edit := reindex
+		edit.MaxAttempts = 3
+		s.add(edit)
+		var got []task.State
+		for range 4 {
+			l := s.next()
+			s.add(edit)
+			s.finish(l, task.OutcomeFail, "503")
+			got = append(got, s.state(l.ID))
+			s.settle()
+			s.reload()
+		}
+		third := map[bool]task.State{false: task.None, true: task.DeadLetter}[changed]
+		same(t, "live states", got, []task.State{task.None, task.None, third, task.None})
+		same(t, "attempts of the last edit", s.next().AttemptsLeft, uint16(3))
+	})
+}
+
+func TestWaitingPredecessor(t *testing.T) {
+	suspend := func(w task.JournalWrite) func(*stepping, task.Leased) {
+		return func(s *stepping, l task.Leased) { s.suspend(l, false, s.write(l, w).Number) }
+	}
+	for name, tt := range map[string]struct {
+		wait func(*stepping, task.Leased)
+		next task.State
+	}{
+		"snooze": {func(s *stepping, l task.Leased) { s.end(l.ID, task.OutcomeSnooze, hour) }, task.Pending},
+		"signal": {suspend(waitWrite("approval", 0)), task.Pending},
+		"sleep":  {suspend(sleepWrite("nap", hour)), task.Blocked},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bothLevels(t, func(_ *testing.T, s *stepping, changed bool) {
+				old := s.begin(reindex)
+				next := s.add(reindex)
+				tt.wait(s, old)
+				s.reload()
+				s.expectStates("after the wait has begun", map[task.ID]task.State{next: map[bool]task.State{false: task.Blocked, true: tt.next}[changed]})
+			})
+		})
+	}
+}
+
+func TestDebounceKeepsAnOpenWindow(t *testing.T) {
+	bothLevels(t, func(t *testing.T, s *stepping, changed bool) {
+		welcome := keyed("welcome", task.UniqueReject)
+		welcome.UniqueWindow = day
+		s.finish(s.begin(welcome), task.OutcomeComplete, "")
+		s.finish(s.begin(reindex), task.OutcomeComplete, "")
+		s.reload()
+		s.pass(day - second)
+		same(t, "a second welcome", s.offer(welcome).Code, map[bool]task.Code{false: task.OK, true: task.UniqueTaken}[changed])
+	})
 }
 
 func TestPredecessorThatOthersAwaitIsRetried(t *testing.T) {

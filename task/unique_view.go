@@ -33,3 +33,36 @@ func (v View) DebouncedBy(task *NewTask) ID {
 	key := makeUniqueKey(queue.number, task.UniqueKey)
 	return v.m.debouncedHolder(key, task)
 }
+
+// KeyRefusal says why the retry guard refuses a dead letter because of its unique key.
+type KeyRefusal struct {
+	Code Code // OK, UniqueTaken or KeyOutdated
+
+	// These are set for UniqueTaken.
+	Holder      ID
+	HolderEnded bool // only its window keeps the key
+	Until       Time // the end of the key's open window, or 0
+}
+
+// KeyRefusal returns the guard's verdict on the unique key of a task.
+func (v View) KeyRefusal(id ID) KeyRefusal {
+	m := v.m
+	slot := m.index.Get(id)
+	if slot == 0 {
+		return KeyRefusal{}
+	}
+	rec := m.tasks.At(slot)
+	refusal := KeyRefusal{Code: m.keyRefusal(rec)}
+	if refusal.Code != UniqueTaken {
+		return refusal
+	}
+
+	key, _ := m.keyOnRetry(rec, new(m.coldOf(rec)))
+	entry := m.unique[key]
+	refusal.Holder = entry.holder
+	refusal.HolderEnded = !m.hasKey(entry.holder, key)
+	if entry.until > m.now {
+		refusal.Until = entry.until
+	}
+	return refusal
+}

@@ -53,7 +53,7 @@ func (m *Machine) leaseBytes(r *record) int {
 			results += int(m.parents.byID[e.Parent].length)
 			n += parentOverhead
 		}
-		n += min(results, maxParentResults)
+		n += min(results, MaxParentResults)
 	}
 	return n
 }

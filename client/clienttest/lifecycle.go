@@ -41,7 +41,7 @@ func (k *storedTask) startGiveUpPeriod() {
 // holder returns the task that holds t's unique key, or nil. It may have ended within its window.
 func (s *store) holder(t *rowlockv1.NewTask) *storedTask {
 	k := s.keys[[2]string{t.GetQueue(), t.GetUniqueKey()}]
-	if k == nil || (k.ended() && time.Since(k.task.GetEnqueuedAt().AsTime()) >= duration(k.request.GetUniqueWindowSeconds())) {
+	if k == nil || (k.ended() && !k.windowEnd.After(time.Now())) {
 		return nil
 	}
 	return k
@@ -172,7 +172,7 @@ func (s *store) create(t *rowlockv1.NewTask, workflow string) *rowlockv1.Task {
 	}
 	k.startGiveUpPeriod()
 	if t.GetUniqueKey() != "" {
-		s.keys[[2]string{t.GetQueue(), t.GetUniqueKey()}] = k
+		s.takeKey(k, now)
 	}
 	s.join(k, t.GetBatchId())
 	s.tasks = append(s.tasks, k)
@@ -180,6 +180,16 @@ func (s *store) create(t *rowlockv1.NewTask, workflow string) *rowlockv1.Task {
 	s.setTimers(k)
 	s.update(k)
 	return out
+}
+
+// takeKey gives a new task its unique key. A debounce shortens no open window.
+func (s *store) takeKey(k *storedTask, now time.Time) {
+	k.windowEnd = now.Add(duration(k.request.GetUniqueWindowSeconds()))
+	previous := s.holder(k.request)
+	if previous != nil && k.request.GetUniqueMode() == rowlockv1.UniqueMode_debounce && previous.windowEnd.After(k.windowEnd) {
+		k.windowEnd = previous.windowEnd
+	}
+	s.keys[[2]string{k.request.GetQueue(), k.request.GetUniqueKey()}] = k
 }
 
 func memberName(workflow, ref string) string { return workflow + "/" + ref }

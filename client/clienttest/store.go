@@ -49,6 +49,8 @@ type storedTask struct {
 	messageIDs []string
 	runAt      time.Time
 	batches    []string // its own, and those in which a unique key returned it in place of a new member
+
+	windowEnd time.Time // of its unique key
 }
 
 func newStore() *store {

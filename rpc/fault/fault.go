@@ -118,7 +118,7 @@ func (e *Task) Error() string {
 	switch {
 	case e.Code == task.UniqueTaken && e.OtherKind:
 		return fmt.Sprintf("the unique key is taken by task %s%s, which is of another kind: put the kind in the key", e.ID, Window(e.Until))
-	case e.Code == task.UniqueTaken:
+	case e.Code == task.UniqueTaken && e.Text == "":
 		return fmt.Sprintf("the unique key is taken by task %s%s", e.ID, Window(e.Until))
 	case e.Code == task.DependencyFailed && e.ID == 0:
 		return "a required parent task has failed or was cancelled or deleted: retry the parent first, or depend on any outcome (when: any)"

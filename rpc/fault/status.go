@@ -94,6 +94,7 @@ var statusByCode = map[task.Code]codeReason{
 	task.JournalFull:       {codes.ResourceExhausted, "journal_full"},
 	task.SignalTooLate:     {codes.FailedPrecondition, "signal_too_late"},
 	task.SignalReceived:    {codes.FailedPrecondition, "signal_received"},
+	task.KeyOutdated:       {codes.FailedPrecondition, "outdated"},
 	task.JournalChanged:    {codes.FailedPrecondition, "journal_changed"},
 	task.MailboxFull:       {codes.ResourceExhausted, "mailbox_full"},
 	task.NoSuchStep:        {codes.NotFound, "no_such_step"},

@@ -59,6 +59,9 @@ func SizeOf(t *task.NewTask) int {
 	for i := range t.Steps {
 		n += t.Steps[i].Size()
 	}
+	if t.Inputs != nil && len(t.Inputs.Parents) > 0 {
+		n += task.MaxParentResults // not their real size, which can change before the request is retried
+	}
 	return n + len(t.SingletonKey) + len(t.StickyKey) + t.Inherits.Size() + t.OnFailure.Size() + t.Failure.Size()
 }
 

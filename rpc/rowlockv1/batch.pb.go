@@ -177,8 +177,8 @@ type Batch struct {
 	// Set while the batch has ended, to the first of these that applies. A retry, or the death of a callback, can change it.
 	//
 	//   - cancelled: the batch was cancelled.
-	//   - failed: dead letters hold up on_success, or a callback is a dead letter or was finally refused. A callback whose unique mode
-	//     lets an existing task take its place has not failed.
+	//   - failed: dead letters hold up on_success, cancelled or deleted tasks rule it out, or a callback is a dead letter or was finally
+	//     refused. A callback whose unique mode lets an existing task take its place has not failed.
 	//   - incomplete: the batch expired, or some of its tasks did not complete.
 	//   - succeeded: all its tasks completed. Its callbacks may not have run yet.
 	Outcome *string `protobuf:"bytes,22,opt,name=outcome,proto3,oneof" json:"outcome,omitempty"`

@@ -152,7 +152,7 @@ type Selection struct {
 	States []Task_State `protobuf:"varint,3,rep,packed,name=states,proto3,enum=rowlock.v1.Task_State" json:"states,omitempty"`
 	// A boolean CEL filter of up to 4 KiB.
 	Where string `protobuf:"bytes,4,opt,name=where,proto3" json:"where,omitempty"`
-	// A retry always skips the dead letters that RetryTasks would refuse for an unmet dependency, so it accepts only true. To override
+	// A retry always skips the dead letters that RetryTasks would refuse under keep_dependencies, so it accepts only true. To override
 	// that, retry the tasks by ID.
 	KeepDependencies *bool `protobuf:"varint,5,opt,name=keep_dependencies,json=keepDependencies,proto3,oneof" json:"keep_dependencies,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -235,14 +235,14 @@ type Operation struct {
 	Rate   uint32          `protobuf:"varint,5,opt,name=rate,proto3" json:"rate,omitempty"`
 	Canary *Canary         `protobuf:"bytes,6,opt,name=canary,proto3" json:"canary,omitempty"`
 	State  Operation_State `protobuf:"varint,7,opt,name=state,proto3,enum=rowlock.v1.Operation_State" json:"state,omitempty"`
-	// Why the operation stopped.
+	// Why the operation stopped or, while it waits for canary tasks that have not started, why the first of them has not.
 	Message string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
 	// The approximate number of matching tasks, counted before the start.
 	Expected uint64 `protobuf:"varint,9,opt,name=expected,proto3" json:"expected,omitempty"`
 	// Tasks that were evaluated against the filter.
 	Visited uint64 `protobuf:"varint,10,opt,name=visited,proto3" json:"visited,omitempty"`
-	// Visited tasks that matched or for which the filter could not be evaluated. This is the sum of changed, skipped, failed and
-	// dependency_failed.
+	// Visited tasks that matched or for which the filter could not be evaluated. This is the sum of changed, skipped, failed,
+	// dependency_failed, key_held and outdated.
 	Matched uint64 `protobuf:"varint,11,opt,name=matched,proto3" json:"matched,omitempty"`
 	Changed uint64 `protobuf:"varint,12,opt,name=changed,proto3" json:"changed,omitempty"`
 	// Tasks that another request changed before the operation reached them.
@@ -254,18 +254,21 @@ type Operation struct {
 	// The time of the last step.
 	UpdatedAt *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
 	EndedAt   *timestamppb.Timestamp `protobuf:"bytes,18,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
-	// When the rate allows the next step, or when the canary wait times out.
+	// When the rate allows the next step, or when the canary is next evaluated.
 	NextAt *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=next_at,json=nextAt,proto3" json:"next_at,omitempty"`
 	// 1 and 2 during the two canary stages, then 3.
 	Stage uint32 `protobuf:"varint,20,opt,name=stage,proto3" json:"stage,omitempty"`
-	// The number of canary tasks in the last evaluated stage, and how many of them failed again. A task failed again if it has not completed,
-	// and is a dead letter or has failed an attempt or lost a worker since the retry.
+	// The number of canary tasks in the last evaluated stage, and how many of them failed again.
 	CanaryTasks  uint32 `protobuf:"varint,21,opt,name=canary_tasks,json=canaryTasks,proto3" json:"canary_tasks,omitempty"`
 	CanaryFailed uint32 `protobuf:"varint,22,opt,name=canary_failed,json=canaryFailed,proto3" json:"canary_failed,omitempty"`
 	// Set for a retry: the tasks that it skipped for an unmet dependency.
 	DependencyFailed *uint64 `protobuf:"varint,23,opt,name=dependency_failed,json=dependencyFailed,proto3,oneof" json:"dependency_failed,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The dead letters that a retry skipped because another task held their unique key, if any. Retry them again once it is free.
+	KeyHeld *uint64 `protobuf:"varint,24,opt,name=key_held,json=keyHeld,proto3,oneof" json:"key_held,omitempty"`
+	// The dead letters that a retry skipped because a later task had replaced or debounced them through their unique key, if any.
+	Outdated      *uint64 `protobuf:"varint,25,opt,name=outdated,proto3,oneof" json:"outdated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Operation) Reset() {
@@ -459,12 +462,27 @@ func (x *Operation) GetDependencyFailed() uint64 {
 	return 0
 }
 
-// Canary retries one task, then one percent of the expected tasks (at most 1,000), then the rest. After each of the first two stages, the
-// operation waits until every task in the stage has finished or failed again, through a failed attempt, a timeout or a worker death. A
-// failed attempt of a step counts too. It stops if too many fail. Canary applies only to retries.
+func (x *Operation) GetKeyHeld() uint64 {
+	if x != nil && x.KeyHeld != nil {
+		return *x.KeyHeld
+	}
+	return 0
+}
+
+func (x *Operation) GetOutdated() uint64 {
+	if x != nil && x.Outdated != nil {
+		return *x.Outdated
+	}
+	return 0
+}
+
+// Canary retries one task, then one percent of the expected tasks (at most 1,000), then the rest. It stops if too many tasks of the first
+// or second stage fail. A task passes if it completes, suspends after progress, or lasts the wait without a failure. It fails if it is
+// a dead letter again, fails three times, uses up the attempts of a step, or has failed and is unfinished when the wait ends. While
+// the tasks cannot start, the operation waits. Canary applies only to retries.
 type Canary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The maximum time to wait, 1 s to 24 h. The default is 300.
+	// How long a task is watched after its first start, 1 s to 24 h. The default is 300.
 	WaitSeconds float64 `protobuf:"fixed64,1,opt,name=wait_seconds,json=waitSeconds,proto3" json:"wait_seconds,omitempty"`
 	// The percentage of a stage's tasks that may fail again, 0 to 100, with one decimal. The default is 10.
 	MaxFailedPercent *float64 `protobuf:"fixed64,2,opt,name=max_failed_percent,json=maxFailedPercent,proto3,oneof" json:"max_failed_percent,omitempty"`
@@ -806,8 +824,11 @@ type CountOperationResponse struct {
 	// Set for a retry: how many of the matching tasks it would skip for an unmet dependency. They are included in matched, states and
 	// examples.
 	DependencyFailed *uint64 `protobuf:"varint,8,opt,name=dependency_failed,json=dependencyFailed,proto3,oneof" json:"dependency_failed,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Likewise, how many it would skip because of their unique keys, if any. See Operation.
+	KeyHeld       *uint64 `protobuf:"varint,9,opt,name=key_held,json=keyHeld,proto3,oneof" json:"key_held,omitempty"`
+	Outdated      *uint64 `protobuf:"varint,10,opt,name=outdated,proto3,oneof" json:"outdated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CountOperationResponse) Reset() {
@@ -892,6 +913,20 @@ func (x *CountOperationResponse) GetSelection() *Selection {
 func (x *CountOperationResponse) GetDependencyFailed() uint64 {
 	if x != nil && x.DependencyFailed != nil {
 		return *x.DependencyFailed
+	}
+	return 0
+}
+
+func (x *CountOperationResponse) GetKeyHeld() uint64 {
+	if x != nil && x.KeyHeld != nil {
+		return *x.KeyHeld
+	}
+	return 0
+}
+
+func (x *CountOperationResponse) GetOutdated() uint64 {
+	if x != nil && x.Outdated != nil {
+		return *x.Outdated
 	}
 	return 0
 }
@@ -1649,7 +1684,7 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\x06states\x18\x03 \x03(\x0e2\x16.rowlock.v1.Task.StateR\x06states\x12\x14\n" +
 	"\x05where\x18\x04 \x01(\tR\x05where\x120\n" +
 	"\x11keep_dependencies\x18\x05 \x01(\bH\x00R\x10keepDependencies\x88\x01\x01B\x14\n" +
-	"\x12_keep_dependencies\"\x92\b\n" +
+	"\x12_keep_dependencies\"\xed\b\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x124\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1c.rowlock.v1.Operation.ActionR\x06action\x123\n" +
@@ -1676,7 +1711,9 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\x05stage\x18\x14 \x01(\rR\x05stage\x12!\n" +
 	"\fcanary_tasks\x18\x15 \x01(\rR\vcanaryTasks\x12#\n" +
 	"\rcanary_failed\x18\x16 \x01(\rR\fcanaryFailed\x120\n" +
-	"\x11dependency_failed\x18\x17 \x01(\x04H\x00R\x10dependencyFailed\x88\x01\x01\"6\n" +
+	"\x11dependency_failed\x18\x17 \x01(\x04H\x00R\x10dependencyFailed\x88\x01\x01\x12\x1e\n" +
+	"\bkey_held\x18\x18 \x01(\x04H\x01R\akeyHeld\x88\x01\x01\x12\x1f\n" +
+	"\boutdated\x18\x19 \x01(\x04H\x02R\boutdated\x88\x01\x01\"6\n" +
 	"\x06Action\x12\t\n" +
 	"\x05unset\x10\x00\x12\n" +
 	"\n" +
@@ -1691,7 +1728,9 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\x04done\x10\x03\x12\v\n" +
 	"\aaborted\x10\x04\x12\v\n" +
 	"\astopped\x10\x05B\x14\n" +
-	"\x12_dependency_failed\"u\n" +
+	"\x12_dependency_failedB\v\n" +
+	"\t_key_heldB\v\n" +
+	"\t_outdated\"u\n" +
 	"\x06Canary\x12!\n" +
 	"\fwait_seconds\x18\x01 \x01(\x01R\vwaitSeconds\x121\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\x01H\x00R\x10maxFailedPercent\x88\x01\x01B\x15\n" +
@@ -1717,7 +1756,7 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\tselection\x18\x02 \x01(\v2\x15.rowlock.v1.SelectionR\tselection\x12%\n" +
 	"\x0ewithin_seconds\x18\x03 \x01(\x01R\rwithinSeconds\x12\x1f\n" +
 	"\vfailed_only\x18\x04 \x01(\bR\n" +
-	"failedOnly\"\xdb\x02\n" +
+	"failedOnly\"\xb6\x03\n" +
 	"\x16CountOperationResponse\x12\x18\n" +
 	"\amatched\x18\x01 \x01(\x04R\amatched\x12\x18\n" +
 	"\avisited\x18\x02 \x01(\x04R\avisited\x12\x16\n" +
@@ -1726,8 +1765,13 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\bcomplete\x18\x05 \x01(\bR\bcomplete\x12.\n" +
 	"\x06states\x18\x06 \x03(\v2\x16.rowlock.v1.StateCountR\x06states\x123\n" +
 	"\tselection\x18\a \x01(\v2\x15.rowlock.v1.SelectionR\tselection\x120\n" +
-	"\x11dependency_failed\x18\b \x01(\x04H\x00R\x10dependencyFailed\x88\x01\x01B\x14\n" +
-	"\x12_dependency_failed\"P\n" +
+	"\x11dependency_failed\x18\b \x01(\x04H\x00R\x10dependencyFailed\x88\x01\x01\x12\x1e\n" +
+	"\bkey_held\x18\t \x01(\x04H\x01R\akeyHeld\x88\x01\x01\x12\x1f\n" +
+	"\boutdated\x18\n" +
+	" \x01(\x04H\x02R\boutdated\x88\x01\x01B\x14\n" +
+	"\x12_dependency_failedB\v\n" +
+	"\t_key_heldB\v\n" +
+	"\t_outdated\"P\n" +
 	"\n" +
 	"StateCount\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\x12\x14\n" +

@@ -773,7 +773,7 @@ type ScheduleTick struct {
 	NominalAt *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=nominal_at,json=nominalAt,proto3" json:"nominal_at,omitempty"`
 	// fired; skipped (see reason); missed, under the misfire policy; or queued, in which case another entry follows.
 	Outcome string `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// tick, trigger or backfill.
+	// tick, trigger, backfill, or retry for the copy of a finished run.
 	Origin string `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"`
 	// The task that was enqueued, or that blocked the tick.
 	TaskId string `protobuf:"bytes,4,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`

@@ -247,7 +247,7 @@ func TestBalanceRemembersFailureAfterCompletions(t *testing.T) {
 					}
 					return rpctest.Completed(l, "")
 				})
-				f.together(1, &pb.NewTask{Kind: "sync", TimeoutSeconds: 0.03, MaxAttempts: 1})
+				f.together(1, &pb.NewTask{Kind: "sync", TimeoutSeconds: 0.03, Backoff: &pb.Backoff{DelaysSeconds: []float64{3600}}})
 				f.oneByOne(10, &pb.NewTask{})
 				f.expect("broken", broken, 1+5)
 			})
@@ -314,7 +314,7 @@ func TestBalanceCountsTimeoutAsFailure(t *testing.T) {
 		f.join(completesShort)
 		f.together(4, &pb.NewTask{Kind: "long"})
 		frozen := f.join(keepsAll)
-		task := &pb.NewTask{Kind: "short", TimeoutSeconds: 0.03, MaxAttempts: 1}
+		task := &pb.NewTask{Kind: "short", TimeoutSeconds: 0.03, Backoff: &pb.Backoff{DelaysSeconds: []float64{3600}}}
 		f.together(1, task)
 		f.expect("frozen", frozen, 1)
 		f.oneByOne(10, task)

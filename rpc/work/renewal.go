@@ -60,6 +60,9 @@ func (s *Service) renewPollingSession(ctx context.Context, id uint64) (task.Sess
 	if err == nil {
 		err = s.renew(id)
 	}
+	if err == nil {
+		err = s.node.Sessions().EndOverdue(ctx, id)
+	}
 	if err != nil {
 		return found, err
 	}

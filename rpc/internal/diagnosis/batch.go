@@ -67,6 +67,8 @@ func failureText(failure *task.BatchFailure) string {
 	switch {
 	case failure.DeadLetters > 0:
 		return fmt.Sprintf("%s is held up by %s", failure.Callback, CountOf(failure.DeadLetters, "dead letter"))
+	case failure.Dropped > 0:
+		return fmt.Sprintf("%s will never run, because of %s", failure.Callback, CountOf(failure.Dropped, "cancelled or deleted task"))
 	case failure.Task != 0:
 		return fmt.Sprintf("%s is a dead letter", failure.Callback)
 	}
@@ -145,6 +147,9 @@ func (e *Examiner) batchSymptom(queue *task.Queue) (Symptom, uint64) {
 		example = fmt.Sprintf(" (task %s)", id)
 	}
 	warning := capitalized(failures.text()) + example + "." + e.suggestJoinedRetry(&failures.latest)
+	if failures.latest.Dropped > 0 {
+		warning += " Enqueue the callback yourself if it is still needed, and then run: rowlock batch cancel " + failures.latest.Batch.String()
+	}
 	return Symptom{Since: failures.since, Task: id, Warning: warning}, failures.count
 }
 

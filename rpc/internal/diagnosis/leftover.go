@@ -180,6 +180,5 @@ func (x *scheduleExam) replacement(run *period) string {
 }
 
 func cancelCommand(run *period) string {
-	noun := [...]string{task.NoGroup: "task", task.WorkflowGroup: "workflow", task.BatchGroup: "batch"}[run.Group]
-	return fmt.Sprintf("rowlock %s cancel %s", noun, run.ID)
+	return fmt.Sprintf("rowlock %s cancel %s", run.Group.Noun(), run.ID)
 }

@@ -140,7 +140,7 @@ func (r *runReader) ledgerPeriods() []period {
 			fired := e.Outcome == task.TickFired
 			n := len(periods)
 			switch {
-			case e.Origin == task.FromBackfill, e.Outcome == task.TickQueued, !fired && e.Origin == task.FromTrigger:
+			case e.Origin.IsLate(), e.Outcome == task.TickQueued, !fired && e.Origin == task.FromTrigger:
 			case !fired && r.rewound(&e, periods):
 			case !fired && n > 0 && periods[n-1].lost > 0 && periods[n-1].latest.Outcome == e.Outcome:
 				periods[n-1].prepend(&e)

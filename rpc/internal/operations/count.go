@@ -53,21 +53,26 @@ func (s *Service) CountOperation(ctx context.Context, req *pb.CountOperationRequ
 	}
 	out.Examples = mixExamples(examples)
 	if sel.action == task.OperationRetry {
-		n, complete, err := s.countDependencyFailed(ctx, sel, until)
+		guarded, complete, err := s.countGuarded(ctx, sel, until)
 		if err != nil {
 			return nil, err
 		}
-		out.DependencyFailed = new(min(n, out.Matched)) // tasks may have died since they were counted
+		out.Matched = max(out.Matched, guarded.Total()) // tasks may have died since they were counted
+		out.DependencyFailed = new(guarded.DependencyFailed)
+		out.KeyHeld = ifAny(guarded.KeyHeld)
+		out.Outdated = ifAny(guarded.KeyOutdated)
 		out.Complete = out.Complete && complete
 	}
 	return out, nil
 }
 
-// countDependencyFailed predicts how many tasks a retry would skip for an unmet dependency. Like the
-// operation, it visits the dead letters from the oldest to the newest.
-func (s *Service) countDependencyFailed(ctx context.Context, sel *selection, until time.Time) (n uint64, complete bool, err error) {
+// countGuarded predicts how many tasks the guard would make a retry skip. Like the operation, it
+// visits the dead letters from the oldest to the newest.
+func (s *Service) countGuarded(
+	ctx context.Context, sel *selection, until time.Time,
+) (guarded task.GuardCounts, complete bool, err error) {
 	if !slices.Contains(sel.states, task.DeadLetter) {
-		return 0, true, nil
+		return guarded, true, nil
 	}
 	scan := sel.scan()
 	scan.States = []task.State{task.DeadLetter}
@@ -82,14 +87,12 @@ func (s *Service) countDependencyFailed(ctx context.Context, sel *selection, unt
 		}
 		return read(func(v *raftfsm.View) error {
 			for i := range tasks {
-				if forecast.Refuses(v.Memory, tasks[i].ID) {
-					n++
-				}
+				guarded.Add(forecast.Next(v.Memory, tasks[i].ID))
 			}
 			return nil
 		})
 	})
-	return n, complete, err
+	return guarded, complete, err
 }
 
 func countUntil(ctx context.Context, seconds float64) (time.Time, error) {

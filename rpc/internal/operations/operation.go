@@ -25,12 +25,12 @@ import (
 // Service implements rowlock.v1.OperationService.
 type Service struct {
 	pb.UnimplementedOperationServiceServer
-	node node.State
+	node node.Lessor
 	now  func() time.Time
 }
 
 // New returns the service. It evaluates filters at the time that now returns.
-func New(n node.State, now func() time.Time) *Service {
+func New(n node.Lessor, now func() time.Time) *Service {
 	return &Service{node: n, now: now}
 }
 
@@ -103,10 +103,20 @@ func (s *Service) read(ctx context.Context, id task.ID) (out *pb.Operation, err 
 		if !ok {
 			return noOperation(id)
 		}
-		out = View(&op)
+		out = s.explained(ctx, v, &op)
 		return nil
 	})
 	return out, err
+}
+
+// explained is like View, but also says why the operation's canary tasks have not started.
+func (s *Service) explained(ctx context.Context, v *raftfsm.View, op *task.Operation) *pb.Operation {
+	out := View(op)
+	if out.GetMessage() == "" {
+		caller := permit.From(ctx)
+		out.Message = diagnosis.CanaryDelay(v, s.node.Sessions(), op, caller.Views, caller.Reads)
+	}
+	return out
 }
 
 // GetOperation returns an operation with its progress.
@@ -129,6 +139,7 @@ func (s *Service) ListOperations(ctx context.Context, req *pb.ListOperationsRequ
 		query = page.Hash(nil, "unfinished")
 	}
 	out := &pb.ListOperationsResponse{}
+	views := map[task.ID]*pb.Operation{} // made while the state is locked
 	var err error
 	out.NextCursor, err = page.Filtered[task.Operation]{
 		Kind: page.Operations, Query: query,
@@ -139,11 +150,15 @@ func (s *Service) ListOperations(ctx context.Context, req *pb.ListOperationsRequ
 			return v.Operations(task.ID(after.A), limit)
 		},
 		Advance: func(at *page.Cursor, item *task.Operation) { at.A = uint64(item.ID) },
-		Visible: func(_ *raftfsm.View, item *task.Operation) (bool, error) {
-			return permit.From(ctx).CoversOperation(item), nil
+		Visible: func(v *raftfsm.View, item *task.Operation) (bool, error) {
+			if !permit.From(ctx).CoversOperation(item) {
+				return false, nil
+			}
+			views[item.ID] = s.explained(ctx, v, item)
+			return true, nil
 		},
 		Add: func(item *task.Operation) bool {
-			out.Operations = append(out.Operations, View(item))
+			out.Operations = append(out.Operations, views[item.ID])
 			return true
 		},
 	}.Read(ctx, s.node, req)
@@ -286,7 +301,9 @@ func View(op *task.Operation) *pb.Operation {
 	}
 	if op.KeepDependencies {
 		out.Selection.KeepDependencies = new(true)
-		out.DependencyFailed = new(op.DependencyFailed)
+		out.DependencyFailed = new(op.Guarded.DependencyFailed)
+		out.KeyHeld = ifAny(op.Guarded.KeyHeld)
+		out.Outdated = ifAny(op.Guarded.KeyOutdated)
 	}
 	if op.CanaryWait > 0 {
 		percent := float64(op.CanaryFailures) / 10
@@ -296,6 +313,14 @@ func View(op *task.Operation) *pb.Operation {
 		out.Errors = append(out.Errors, &pb.OperationError{TaskId: e.ID.String(), Error: fault.Part(operationFault(e))})
 	}
 	return out
+}
+
+// ifAny returns a pointer to n, or nil if n is 0.
+func ifAny(n uint64) *uint64 {
+	if n == 0 {
+		return nil
+	}
+	return &n
 }
 
 // operationMessage explains why an operation stopped.

@@ -111,7 +111,11 @@ func previewBackfill(plan *backfillPlan, rerun bool, refusal error) *pb.Backfill
 		out.Refusal = fault.Status(refusal).Message()
 	}
 	for _, tick := range plan.ticks {
-		addBackfillResult(out, plan, tick, 0).Skipped = !rerun && tick.isSkipped()
+		result := addBackfillResult(out, plan, tick, 0)
+		if err := tick.refusal(); err != nil && !rerun {
+			result.Error = fault.Part(err)
+		}
+		result.Skipped = !rerun && tick.isSkipped()
 	}
 	return out
 }
@@ -126,6 +130,8 @@ func viewBackfill(schedule string, plan *backfillPlan, items []task.Item) *pb.Ba
 				"this tick's dead letters exceed what one backfill may replace: backfill it separately, or cancel them first"))
 		case item.Code != task.OK:
 			addBackfillResult(out, plan, tick, 0).Error = fault.Part(message.TickError(schedule, item))
+		case item.ID == 0 && tick.refusal() != nil:
+			addBackfillResult(out, plan, tick, 0).Error = fault.Part(tick.refusal())
 		case item.ID == 0:
 			addBackfillResult(out, plan, tick, 0).Skipped = true
 		default:

@@ -1,13 +1,16 @@
 package schedules
 
 import (
+	"fmt"
 	"time"
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
+	"github.com/rowlock/rowlock/rpc/node"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -21,7 +24,8 @@ const (
 
 // A backfillPlan is what a schedule's history says about the ticks of a backfill. The backfill
 // skips a tick that is still due, and one that has fired, unless all its runs are known to be dead
-// or cancelled.
+// or cancelled. It refuses a tick if such a run has done a part of its work, because a new run would
+// repeat that part, and skipping the tick would hide that the rest is missing.
 type backfillPlan struct {
 	ticks      []plannedTick
 	since      task.Time // no entry of a tick from this time on has been dropped
@@ -36,6 +40,9 @@ type plannedTick struct {
 	ranEarly bool    // before the cluster's time was set back, and the ledger has dropped that run
 	due      bool    // the schedule has yet to process it
 	hasRun   bool    // a run that is not known to have failed
+
+	// partial is the newest failed run that may have done a part of its work, or nil.
+	partial *task.LedgerEntry
 }
 
 // planBackfill reads the whole ledger of a schedule.
@@ -62,18 +69,32 @@ func planBackfill(v *raftfsm.View, s *task.Schedule, nominals []task.Time, now t
 		switch {
 		case tick == nil:
 		case entry.Outcome == task.TickFired:
-			failed, err := runHasFailed(v, s.Name, &entry)
-			if err != nil {
+			if err := tick.addRun(v, s.Name, &entry); err != nil {
 				return nil, err
 			}
-			tick.firstRun = entry.Task
-			tick.hasRun = tick.hasRun || !failed
-			tick.ranEarly = false
 		case entry.Code == task.TickRanEarly:
 			tick.ranEarly = plan.trimmed
 		}
 	}
 	return plan, nil
+}
+
+// addRun adds a run that is older than those that the tick already has.
+func (t *plannedTick) addRun(v *raftfsm.View, schedule string, fired *task.LedgerEntry) error {
+	t.firstRun = fired.Task
+	t.ranEarly = false
+
+	failed, err := runHasFailed(v, schedule, fired)
+	t.hasRun = t.hasRun || !failed
+	if err != nil || t.hasRun || t.partial != nil {
+		return err
+	}
+
+	hasWork, err := mayHaveDoneWork(v, fired)
+	if hasWork {
+		t.partial = fired
+	}
+	return err
 }
 
 // oldestRegularTick returns the time from which a trimmed ledger has every tick. Backfills are out
@@ -104,16 +125,54 @@ func runHasFailed(v *raftfsm.View, schedule string, fired *task.LedgerEntry) (bo
 	return v.RunHasFailed(schedule, fired.Task, fired.Group), nil
 }
 
+// mayHaveDoneWork reports whether a failed run has completed a task or a step, or whether one of its
+// cancelled tasks was retried as a copy. A workflow or batch that is no longer kept may have.
+func mayHaveDoneWork(v *raftfsm.View, fired *task.LedgerEntry) (bool, error) {
+	if fired.Group == task.NoGroup { // its copy is a run of its own
+		t, err := v.PeekTask(fired.Task)
+		return v.HasDoneWork(&t), err
+	}
+
+	progress, kept := v.GroupProgress(fired.Task, fired.Group)
+	if !kept || progress.HasWork {
+		return true, nil
+	}
+	for i := range task.ID(progress.Count) {
+		if len(v.SharedResponse(node.CopyRequestID(progress.First+i))) > 0 {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // guard returns the decisions for the command.
 func (p *backfillPlan) guard() *task.BackfillGuard {
 	guard := &task.BackfillGuard{LedgerNext: p.ledgerNext, Skip: make([]bool, len(p.ticks))}
 	for i, tick := range p.ticks {
-		guard.Skip[i] = tick.isSkipped()
+		guard.Skip[i] = tick.isSkipped() || tick.partial != nil
 	}
 	return guard
 }
 
-func (t plannedTick) isSkipped() bool { return t.hasRun || t.due || t.ranEarly }
+func (t *plannedTick) isSkipped() bool { return t.hasRun || t.due || t.ranEarly }
+
+// refusal returns an error if the tick is neither skipped nor may fire.
+func (t *plannedTick) refusal() error {
+	if t.partial == nil || t.isSkipped() {
+		return nil
+	}
+
+	id := t.partial.Task
+	run := t.partial.Group.Noun()
+	retry := "rowlock task retry " + id.String()
+	if t.partial.Group != task.NoGroup {
+		where := advice.ShellWord(fmt.Sprintf("%s_id == %q", run, id))
+		retry = "rowlock dlq retry --where " + where + ", and its cancelled tasks by ID"
+	}
+	return fault.New(codes.FailedPrecondition, "partly_completed",
+		"this tick's %s %s did not complete, but a part of its work may be done: to finish it, retry it with %s; "+
+			"to repeat all of it, backfill the tick with rerun (--rerun)", run, id, retry)
+}
 
 // history returns what was known of a tick before the request. made is the run that the request
 // has created for it, which the ledger already has if the request is a retry.

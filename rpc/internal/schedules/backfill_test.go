@@ -238,3 +238,58 @@ func TestConcurrentBackfillsFireATickOnce(t *testing.T) {
 		}
 	})
 }
+
+// expectPartial checks that a backfill of tick 0 creates nothing, and reports the run and both ways on.
+func (h hourly) expectPartial(run, retry string) {
+	h.t.Helper()
+	for _, dryRun := range []bool{true, false} {
+		resp, err := h.backfill(&pb.BackfillScheduleRequest{DryRun: dryRun}, 0, 0)
+		h.Check(err)
+		r := resp.GetResults()[0]
+		text := r.GetError().GetMessage()
+		isExplained := strings.Contains(text, run) && strings.Contains(text, retry) && strings.Contains(text, "--rerun")
+		if r.GetError().GetReason() != "partly_completed" || !isExplained || r.GetSkipped() || r.GetTaskId()+r.GetWorkflowId() != "" {
+			h.t.Fatalf("got %v, want an error that names %s and %q", r, run, retry)
+		}
+	}
+}
+
+func TestBackfillRefusesAPartlyCompletedWorkflow(t *testing.T) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
+		h := putHourly(t, m, &pb.PutScheduleRequest{Workflow: aWorkflow()})
+		run := h.expect(&pb.BackfillScheduleRequest{}, 0, 0, "+")[0]
+		session := m.Session("q")
+		m.CompleteWith(m.LeaseNext(session), nil)
+		last := m.LeaseNext(session)
+		m.Kill(last, "declined")
+		h.expectPartial(run, "dlq retry --where")
+		if got := m.Get(last.GetId()).GetState(); got != pb.Task_dead_letter {
+			t.Errorf("the failed step is %v, want it left for a retry", got)
+		}
+
+		m.JSON(http.MethodPost, "/v1/workflows/"+run+":cancel", "{}")
+		h.expectPartial(run, "dlq retry --where")
+		h.expect(&pb.BackfillScheduleRequest{Rerun: true}, 0, 0, "+")
+	})
+}
+
+func TestBackfillRefusesATaskThatHasCompletedAStep(t *testing.T) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
+		h := putHourly(t, m, &pb.PutScheduleRequest{})
+		run := h.expect(&pb.BackfillScheduleRequest{}, 0, 0, "+")[0]
+		l := m.LeaseNext(m.Session("q"))
+		m.Record(l, rpctest.StepOf("bill the first customer", nil))
+		m.Kill(l, "declined")
+		h.expectPartial(run, "task retry "+run)
+	})
+}
+
+func TestBackfillSkipsATickWhoseRunWasCopied(t *testing.T) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
+		h := putHourly(t, m, &pb.PutScheduleRequest{})
+		ids := h.expect(&pb.BackfillScheduleRequest{}, 0, 0, "+")
+		m.CancelAll(ids...)
+		m.Must(m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{Ids: ids}))
+		h.expect(&pb.BackfillScheduleRequest{}, 0, 0, "-")
+	})
+}

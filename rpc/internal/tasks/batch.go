@@ -37,12 +37,30 @@ func (s *BatchService) CreateBatch(ctx context.Context, req *pb.CreateBatchReque
 	creator := leasesOfCaller(ctx, s.node).usable(req.GetAddedBy())
 	cmd.Follow(creator)
 	cmd.CreatedBy = creator.ID
+	if creator.ID == 0 {
+		cmd.ClaimedBy = s.claimedCreator(req)
+	}
 	item, err := s.propose(ctx, 0, req.GetRequestId(), cmd)
 	if err != nil {
 		return nil, err
 	}
 	b, err := s.read(ctx, item.ID, false)
 	return &pb.CreateBatchResponse{Batch: b}, err
+}
+
+// claimedCreator returns the task that a request names as the batch's creator, or 0. A handler may
+// enqueue with a token that cannot run its own task.
+func (s *BatchService) claimedCreator(req *pb.CreateBatchRequest) (creator task.ID) {
+	id, err := task.ParseID(req.GetAddedBy().GetTaskId())
+	if err != nil {
+		return 0
+	}
+	s.node.Inspect(func(state task.View) {
+		if state.FeatureLevel() >= task.LevelBatchCreator {
+			creator = id
+		}
+	})
+	return creator
 }
 
 // GetBatch returns a batch with the counts of its tasks.

@@ -340,3 +340,32 @@ func TestCopyOfCallbackNamesItsBatch(t *testing.T) {
 		run("a retry from a step")
 	})
 }
+
+// A handler may enqueue with a token that cannot run its own task.
+func TestFanOutWithAProducersTokenCountsItsFinishedHolders(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		group, root := servertest.StartGuarded(t, 1)
+		m := group[0]
+		m.Life = rpctest.WithToken(m.Life, root)
+		created, err := pb.NewAccessServiceClient(m.Conn).CreateToken(m.Ctx(), &pb.CreateTokenRequest{Name: "app", Grants: []*pb.Grant{{Role: "producer"}}})
+		m.Check(err)
+		producer := rpctest.WithToken(t.Context(), created.GetSecret())
+		session := m.Session("q")
+		handler := m.LeaseNew(session)
+		by := &pb.BatchMember{TaskId: handler.GetId(), Token: handler.GetToken()}
+
+		fanOut := func() string {
+			batch, err := m.Batches.CreateBatch(producer, &pb.CreateBatchRequest{AddedBy: by})
+			m.Check(err)
+			m.Must(m.Tasks.Enqueue(producer, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{
+				Queue: "q", BatchId: batch.GetBatch().GetId(), AddedBy: by, UniqueKey: "k", UniqueMode: pb.UniqueMode_return, UniqueWindowSeconds: 3600,
+			}}}))
+			return batch.GetBatch().GetId()
+		}
+		fanOut()
+		m.CompleteWith(m.LeaseNext(session), nil)
+		if got, err := m.Batches.GetBatch(m.Ctx(), &pb.GetBatchRequest{Id: fanOut()}); err != nil || got.GetBatch().GetCompleted() != 1 {
+			t.Errorf("got %v, error %v; want the finished holder counted", got, err)
+		}
+	})
+}

@@ -65,16 +65,15 @@ func (c *change) propose(ctx context.Context, n node.State, cmd task.Command) er
 	if len(res.Items) != len(c.ids) {
 		return fault.ErrMixedUp
 	}
+	move, _ := cmd.(*task.Move)
 	for i, item := range res.Items {
 		switch {
 		case item.ID != c.ids[i]:
 			return fault.ErrMixedUp
-		case item.Code == task.UniqueTaken: // the item identifies the refused task, not the holder
-			queue := ""
-			if move, ok := cmd.(*task.Move); ok {
-				queue = move.Queue
-			}
-			c.refuse(i, keyTakenIn(n, item.ID, queue))
+		case item.Code == task.UniqueTaken && move != nil: // the item identifies the refused task, not the holder
+			c.refuse(i, keyTakenIn(n, item.ID, move.Queue))
+		case isGuarded(item.Code):
+			c.refuse(i, errGuarded(n, item))
 		default:
 			c.record(i, item)
 		}
@@ -87,8 +86,6 @@ func (c *change) record(i int, item task.Item) {
 	switch {
 	case item.Code == task.NotLive:
 		c.notLive = append(c.notLive, i)
-	case item.Code == task.DependencyFailed:
-		c.refuse(i, errUnmetDependency(item.ID, item.State))
 	case item.Code.Err() != nil:
 		c.refuse(i, &fault.Task{ID: item.ID, Code: item.Code, State: item.State})
 	case item.State == task.DeadLetter:
@@ -338,7 +335,7 @@ func (s *Service) RetryTasks(ctx context.Context, req *pb.RetryTasksRequest) (*p
 			c.refuse(i, err)
 			return
 		}
-		n, _, err := message.Rerun(t, &task.Rewind{}, s.now().UnixMicro())
+		n, err := s.copyOf(v, t)
 		if err != nil {
 			c.refuse(i, err)
 			return
@@ -365,6 +362,16 @@ func (s *Service) RetryTasks(ctx context.Context, req *pb.RetryTasksRequest) (*p
 		return nil, err
 	}
 	return &pb.RetryTasksResponse{Results: results}, nil
+}
+
+// copyOf returns the new task that repeats the finished task t.
+func (s *Service) copyOf(v *raftfsm.View, t *task.Task) (task.NewTask, error) {
+	again, _, err := message.Rerun(t, &task.Rewind{}, s.now().UnixMicro())
+	if err != nil {
+		return again, err
+	}
+	err = addInputs(v, t, &again)
+	return again, err
 }
 
 // retryLive retries the tasks that have not finished.

@@ -163,7 +163,7 @@ func (s *Service) planCorrectedCopy(v *raftfsm.View, planner *copyPlanner, index
 	if err != nil {
 		return correction{}, err
 	}
-	n, _, err := message.Rerun(t, &task.Rewind{}, s.now().UnixMicro())
+	n, err := s.copyOf(v, t)
 	return enqueueCopy(index, corrected(n, t, edit), first), err
 }
 
@@ -231,12 +231,12 @@ func (s *Service) recordCorrection(c *change, t *correction, res task.Result) er
 		c.results[t.index].NewId = item.ID.String()
 	case item.Code == task.NotLive:
 		c.notLive = append(c.notLive, t.index)
-	case item.Code == task.DependencyFailed && item.ID == c.ids[t.index]:
-		c.refuse(t.index, errUnmetDependency(item.ID, item.State))
 	case item.Code == task.WrongState:
 		c.refuse(t.index, &fault.Task{ID: item.ID, Code: item.Code, State: item.State})
-	case item.Code == task.UniqueTaken && item.ID == c.ids[t.index]:
+	case item.Code == task.UniqueTaken && item.ID == c.ids[t.index]: // a correction has no override for this
 		c.refuse(t.index, keyTakenIn(s.node, item.ID, t.queue))
+	case isGuarded(item.Code) && item.ID == c.ids[t.index]:
+		c.refuse(t.index, errGuarded(s.node, item))
 	default:
 		c.results[t.index].Error = reply[0].GetError()
 	}

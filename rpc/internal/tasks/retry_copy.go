@@ -60,7 +60,7 @@ func (p *copyPlanner) plan(v *raftfsm.View, t *task.Task, part int) (*firstCopy,
 	return first, nil
 }
 
-func (f *firstCopy) requestID() string { return node.ServerRequestID("copy/" + f.original.String()) }
+func (f *firstCopy) requestID() string { return node.CopyRequestID(f.original) }
 
 // check returns an error if the result of the enqueue is the copy that a concurrent request has made.
 func (f *firstCopy) check(res task.Result) error {

@@ -5,18 +5,20 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
+	"github.com/rowlock/rowlock/rpc/node"
 	"github.com/rowlock/rowlock/task"
 )
 
-// The retry guard keeps a retry from running a task twice, or before its dependencies are met.
-// Every request that restarts or copies a task is subject to it:
+// The retry guard keeps a retry from running a task twice, before its dependencies are met, or after
+// another task has taken its place. Every request that restarts or copies a task is subject to it:
 //
 //	RetryTasks, CorrectTasks, RetryFromStep   the request can override it
 //	StartOperation, CompleteStep              no override
 //
 // Apply guards live tasks (task/dependency_retry.go). A finished task is repeated by a copy, which
-// has no dependencies, so this file guards it before the copy is proposed, and
-// retry_copy.go keeps a cancelled task from being copied twice.
+// waits for no parent, so this file guards it before the copy is proposed, and retry_copy.go
+// keeps a cancelled task from being copied twice.
 
 // retryGuard is the guard for one request that names its tasks.
 type retryGuard struct {
@@ -37,20 +39,33 @@ func newRetryGuard(ids []task.ID, keepDependencies, unfinishedOnly *bool) retryG
 	}
 }
 
-// copies reports whether the request asks for a copy of a task in the given state.
-func (g retryGuard) copies(state task.State) bool {
-	return (state == task.Cancelled && g.copiesCancelled) || (state == task.Completed && g.copiesCompleted)
+// copies reports whether the request asks for a copy of t. Another task does the work of one that was
+// replaced, so that counts as completed.
+func (g retryGuard) copies(t *task.Task) bool {
+	if t.State == task.Completed || isReplaced(t) {
+		return g.copiesCompleted
+	}
+	return t.State == task.Cancelled && g.copiesCancelled
 }
 
-// retries reports whether the request also runs the task id, which is in the given state.
-func (g retryGuard) retries(id task.ID, state task.State) bool {
+func isReplaced(t *task.Task) bool {
+	return t.State == task.Cancelled && t.Reason == task.ReasonReplaced
+}
+
+// names reports whether the request lists the task id.
+func (g retryGuard) names(id task.ID) bool {
 	_, named := slices.BinarySearch(g.ids, id)
-	return named && (state == task.DeadLetter || g.copies(state))
+	return named
+}
+
+// retries reports whether the request also runs t.
+func (g retryGuard) retries(t *task.Task) bool {
+	return g.names(t.ID) && (t.State == task.DeadLetter || g.copies(t))
 }
 
 // checkCopy returns an error if the request may not enqueue a copy of the finished task t.
 func (g retryGuard) checkCopy(v *raftfsm.View, t *task.Task) error {
-	if !g.copies(t.State) {
+	if !g.copies(t) {
 		return errAlreadyFinished(t)
 	}
 	if !g.keepDependencies {
@@ -69,8 +84,7 @@ func (g retryGuard) checkCopy(v *raftfsm.View, t *task.Task) error {
 // not ended. A cancelled step must not have been compensated.
 func (g retryGuard) dependenciesMet(v *raftfsm.View, t *task.Task) (bool, error) {
 	if original := t.Failure; original != nil {
-		state := v.LiveState(original.ID)
-		if state != task.DeadLetter || g.retries(original.ID, state) {
+		if v.LiveState(original.ID) != task.DeadLetter || g.names(original.ID) {
 			return false, nil
 		}
 	}
@@ -86,7 +100,7 @@ func (g retryGuard) dependenciesMet(v *raftfsm.View, t *task.Task) (bool, error)
 		if err != nil {
 			return false, err
 		}
-		met := edge.When.MetBy(parent.State) && !g.retries(edge.Parent, parent.State)
+		met := edge.When.MetBy(parent.State) && !g.retries(&parent)
 		if parent.State == task.None {
 			// The history no longer says how the parent ended. If t had stopped waiting for it, it
 			// ended as required.
@@ -100,9 +114,34 @@ func (g retryGuard) dependenciesMet(v *raftfsm.View, t *task.Task) (bool, error)
 }
 
 func errAlreadyFinished(t *task.Task) error {
-	const text = "it has already finished, so it was not run again: " +
-		"to run it again, retry it with unfinished_only=false (--unfinished-only=false)"
+	text := "it has already finished, so it was not run again: "
+	if isReplaced(t) {
+		text = "a newer task or a backfill has replaced it, so it was not run again: "
+	}
+	text += "to run it again, retry it with unfinished_only=false (--unfinished-only=false)"
 	return &fault.Task{ID: t.ID, Code: task.WrongState, State: t.State, Text: text}
+}
+
+// isGuarded reports whether a code for a retried dead letter is a refusal by the guard.
+func isGuarded(code task.Code) bool {
+	return code == task.DependencyFailed || code == task.UniqueTaken || code == task.KeyOutdated
+}
+
+// errGuarded explains why Apply has refused to retry a dead letter.
+func errGuarded(n node.Inspector, item task.Item) error {
+	if item.Code == task.DependencyFailed {
+		return errUnmetDependency(item.ID, item.State)
+	}
+
+	// The result has no room for the key's holder, which may have ended since.
+	var refusal task.KeyRefusal
+	n.Inspect(func(state task.View) { refusal = state.KeyRefusal(item.ID) })
+	if refusal.Code != item.Code {
+		refusal = task.KeyRefusal{Code: item.Code}
+	}
+	text := "it was not retried, because " + diagnosis.KeyRefusalText(refusal) +
+		"; to run it anyway, retry it by ID with keep_dependencies=false (--keep-dependencies=false)"
+	return &fault.Task{ID: item.ID, Code: item.Code, State: item.State, Text: text}
 }
 
 func errUnmetDependency(id task.ID, state task.State) error {

@@ -122,7 +122,7 @@ func TestCanaryJudgesSteps(t *testing.T) {
 				for range 4 {
 					backOff(m, m.LeaseNew(session), 1)
 				}
-				id, _ := retryFailed(m, &pb.Canary{})
+				id, _ := retryFailed(m, &pb.Canary{WaitSeconds: 1})
 				if test.run(m, m.LeaseNext(session)); strings.HasPrefix(test.want, "done") {
 					test.run(m, m.LeaseNext(session))
 				}

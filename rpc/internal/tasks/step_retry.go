@@ -42,8 +42,8 @@ func (s *StepService) RetryFromStep(ctx context.Context, req *pb.RetryFromStepRe
 		item, removed, err = s.repeatFrom(ctx, req.GetRequestId(), c, guard)
 	case item.Code == task.SignalReceived:
 		err = s.explainSignalReceived(c, item.State)
-	case item.Code == task.DependencyFailed:
-		err = errUnmetDependency(id, item.State)
+	case isGuarded(item.Code):
+		err = errGuarded(s.node, item)
 	}
 	if err == nil && item.Code != task.OK {
 		err = &fault.Task{ID: item.ID, Code: item.Code, State: item.State}
@@ -156,7 +156,10 @@ func (s *StepService) repeatFrom(ctx context.Context, requestID string, c *task.
 	if err != nil {
 		return task.Item{}, nil, err
 	}
-	if err := s.node.Read(ctx, false, func(v *raftfsm.View) error { return keepCompletedChild(v, &t, c, &again) }); err != nil {
+	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
+		return cmp.Or(addInputs(v, &t, &again), keepCompletedChild(v, &t, c, &again))
+	})
+	if err != nil {
 		return task.Item{}, nil, err
 	}
 	// This comes first, so that the old children have ended and released their unique keys before

@@ -25,6 +25,8 @@ const (
 	guardedRetry        = "a retry is refused for an unmet dependency"
 	needlessRefund      = "a refund is a dead letter after its shipment has completed"
 	oneDeathStart       = "a task that allows one death starts"
+	copiedInputs        = "a copy starts with its original's parents"
+	heldKey             = "a retry is refused because another task holds the unique key"
 )
 
 // loggedBranches returns the beginnings of the messages that the members and the SDK log in their rare branches.
@@ -54,7 +56,7 @@ func Branches() []string {
 	all := []string{
 		refusedEnqueue, unknownOutcome, expiredSession, refusedOutcome, foreignOutcome, overlappingHandlers,
 		reportedDeath, reportedSecondDeath, expiredDeadLetter, keptStepValue, unstartedRelease, finishedContest,
-		generatedBreaker, gaveUpAfterStart, guardedRetry, needlessRefund, oneDeathStart,
+		generatedBreaker, gaveUpAfterStart, guardedRetry, needlessRefund, oneDeathStart, copiedInputs, heldKey,
 	}
 	for _, f := range allFaults() {
 		all = append(all, f.name)

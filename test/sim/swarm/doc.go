@@ -29,5 +29,6 @@
 //     has succeeded (mixed_breaker.go). A task that allows one worker death starts once, however its lease ends (mixed_once.go).
 //   - Contests (fairness.go). No eligible fair key starves, by turns or by time, and an unstarted release is no redelivery.
 //   - Orders (orders.go). Whatever an operator retries or cancels, no task starts with an unmet dependency, and no completed task runs
-//     again, unless a request has overridden the retry guard.
+//     again, unless a request has overridden the retry guard. A copy gets the results of its original's parents, and no retry makes
+//     two live tasks with one unique key (orders_again.go).
 package swarm

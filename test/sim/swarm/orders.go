@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,6 +21,8 @@ const charge, ship, refund = "charge", "ship", "refund"
 type orderLoad struct {
 	*run
 	orders []*order // by the number in their payloads; the ledger's mutex guards them
+
+	guardsKeys atomic.Bool // a lease has shown a feature level whose retry guard covers unique keys
 }
 
 // order is what the load knows about one workflow.
@@ -29,12 +32,14 @@ type order struct {
 	charged    bool              // a worker may have completed the charge
 	overridden bool              // a request may have overridden the guard
 	barred     map[string]moment // by step, when a read showed that it must never start again
+	originals  map[string]string // the IDs of the steps, once they are acknowledged
 }
 
 // startOrders returns the function that ends the load.
 func (r *run) startOrders() (stop func()) {
 	x := &orderLoad{run: r}
 	r.repeat(400*time.Millisecond, r.ttl, x.operate)
+	r.repeat(700*time.Millisecond, r.ttl, x.retryInvoices)
 	ctx, stop := context.WithCancel(r.ctx)
 	r.load.Go(func() {
 		for sleep(ctx, 300*time.Millisecond) {
@@ -115,6 +120,7 @@ func (x *orderLoad) enqueueOrder(conn grpc.ClientConnInterface) {
 	if err == nil {
 		defer x.lock()()
 		o.id = response.GetTaskIds()[charge]
+		o.originals = response.GetTaskIds()
 		o.enqueued = x.now()
 	}
 }
@@ -160,6 +166,13 @@ func (x *orderLoad) workInSession(ctx context.Context) {
 
 // handle checks that a task may start, and returns its outcome. asked is when the worker sent the request that leased it.
 func (x *orderLoad) handle(given *pb.LeasedTask, asked moment) *pb.Outcome {
+	if given.GetFeatureLevel() >= keyGuardLevel {
+		x.guardsKeys.Store(true)
+	}
+	if given.GetKind() == invoice {
+		return randomOutcome(given)
+	}
+
 	var number int
 	_, _ = fmt.Sscan(string(given.GetPayload()), &number) // enqueueOrder has written it
 
@@ -173,11 +186,20 @@ func (x *orderLoad) handle(given *pb.LeasedTask, asked moment) *pb.Outcome {
 		x.violation("the task %s starts to %s order %d, although that step or the shipment had completed", given.GetId(), step, number)
 	}
 
-	outcome := &pb.Outcome{TaskId: given.GetId(), Token: given.GetToken(), Result: &pb.Outcome_Completed{}}
+	x.checkInputs(given, o)
+
+	outcome := randomOutcome(given)
+	if outcome.GetFailed() == nil && step == charge {
+		o.charged = true
+	}
+	return outcome
+}
+
+// randomOutcome completes a task with its payload as the result, or makes it a dead letter.
+func randomOutcome(given *pb.LeasedTask) *pb.Outcome {
+	outcome := &pb.Outcome{TaskId: given.GetId(), Token: given.GetToken(), Result: &pb.Outcome_Completed{Completed: given.GetPayload()}}
 	if rand.IntN(2) == 0 {
 		outcome.Result = &pb.Outcome_Failed{Failed: &pb.Failure{Message: "declined", Permanent: true}}
-	} else if step == charge {
-		o.charged = true
 	}
 	return outcome
 }

@@ -1,0 +1,45 @@
+package render
+
+import "slices"
+
+// Skipped describes the tasks that the retry guard makes a bulk retry skip for one reason.
+type Skipped struct {
+	Tasks   uint64
+	Label   string // names their row in the operation's details
+	Remedy  string // follows their number in that row
+	Whose   string // completes "2 tasks whose"
+	Because string // completes "2 skipped because"
+	Advice  string // a sentence for whoever has started the retry
+}
+
+// Guarded returns the reasons for which a bulk retry skips any tasks, given their numbers.
+func Guarded(dependencyFailed, keyHeld, outdated uint64) []Skipped {
+	const override = "to run one, retry it by ID with --keep-dependencies=false"
+	all := []Skipped{
+		{
+			Tasks:   dependencyFailed,
+			Label:   "dependency failed",
+			Remedy:  override,
+			Whose:   "dependency failed",
+			Because: "a dependency failed",
+			Advice:  "A retry also skips a step whose failure was compensated, for example by a refund.",
+		},
+		{
+			Tasks:   keyHeld,
+			Label:   "key held",
+			Remedy:  "retry them again once their unique keys are free",
+			Whose:   "unique key another task holds",
+			Because: "another task holds the unique key",
+			Advice:  "Only one task with a unique key runs at a time, so retry again once the key's holder has ended.",
+		},
+		{
+			Tasks:   outdated,
+			Label:   "outdated",
+			Remedy:  override,
+			Whose:   "payload is outdated",
+			Because: "the payload is outdated",
+			Advice:  "A task is outdated if a later one has replaced or debounced it through its unique key, so you can delete it.",
+		},
+	}
+	return slices.DeleteFunc(all, func(s Skipped) bool { return s.Tasks == 0 })
+}
