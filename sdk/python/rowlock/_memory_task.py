@@ -48,6 +48,8 @@ class Stored:
     """When its period of `give_up_after` ends, on the same clock."""
     batches: set[str] = field(default_factory=set)
     """Its own batch, and those in which a unique key returned it in place of a new member."""
+    outdated: bool = False
+    """A later task of its kind has replaced or debounced it through its unique key."""
     unchecked: BaseException | None = None
     """The exception of the last attempt, until the test observes that the task failed."""
     parents: list[tuple[Stored, bool]] = field(default_factory=list)

@@ -62,6 +62,9 @@ class OperationCount:
     """Up to five matching tasks, without payloads and results."""
     dependency_failed: int = 0
     """How many of the matching tasks a retry would skip for an unmet dependency."""
+    key_held: int = 0
+    outdated: int = 0
+    """Likewise, how many it would skip because of their unique keys; see `OperationInfo`."""
 
 
 @dataclass(frozen=True)
@@ -82,10 +85,10 @@ class OperationInfo:
     state: str = ""
     """running or waiting_canary, and in the end done, aborted or stopped."""
     message: str = ""
-    """Why it stopped."""
+    """Why it stopped, or why its canary tasks have not started."""
     visited: int = 0
     matched: int = 0
-    """The sum of `changed`, `skipped`, `failed` and `dependency_failed`."""
+    """The sum of `changed`, `skipped`, `failed`, `dependency_failed`, `key_held` and `outdated`."""
     changed: int = 0
     skipped: int = 0
     """The tasks that another request changed first."""
@@ -96,6 +99,10 @@ class OperationInfo:
     ended_at: datetime | None = None
     dependency_failed: int = 0
     """The tasks that a retry skipped for an unmet dependency."""
+    key_held: int = 0
+    """Those that it skipped because another task held their unique key. Retry them again once the key is free."""
+    outdated: int = 0
+    """Those that it skipped because a later task had replaced or debounced them."""
 
 
 class Operations(Resource):

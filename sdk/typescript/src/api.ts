@@ -33,7 +33,7 @@ const COUNTS = new Set(
   `tasks visited matched last_index index applied_index term running revision failed expected dead_letter waiting total tasks_total
   state_bytes skipped size scheduled retention_tasks retention_bytes pending max_tasks max_bytes log_bytes live_tasks live_bytes
   history_tasks history_bytes groups_total failed_attempts_total entries enqueued_total disk_size_bytes disk_reserve_bytes
-  used_bytes budget_bytes cluster_budget_bytes save_number held dependency_failed history_limit_bytes
+  used_bytes budget_bytes cluster_budget_bytes save_number held dependency_failed key_held outdated history_limit_bytes
   disk_free_bytes dropped_bytes deleted completed_total completed commit_index checkpoint_index changed cancelled_total cancelled blocked`.split(
     /\s+/,
   ),

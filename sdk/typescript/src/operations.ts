@@ -53,6 +53,9 @@ export interface OperationCount {
   examples: TaskInfo[];
   /** For a retry, how many of the matching tasks it would skip for an unmet dependency. */
   dependencyFailed?: number;
+  /** Likewise, how many it would skip because of their unique keys, if any; see `OperationInfo`. */
+  keyHeld?: number;
+  outdated?: number;
 }
 
 /** A snapshot of a bulk operation. */
@@ -62,10 +65,10 @@ export interface OperationInfo {
   name?: string;
   /** It has ended if it is `done`, `aborted` or `stopped`. */
   state: "running" | "waiting_canary" | "done" | "aborted" | "stopped";
-  /** Why it stopped. */
+  /** Why it stopped, or why its canary tasks have not started. */
   message?: string;
   visited: number;
-  /** The sum of `changed`, `skipped`, `failed` and `dependencyFailed`. */
+  /** The sum of `changed`, `skipped`, `failed`, `dependencyFailed`, `keyHeld` and `outdated`. */
   matched: number;
   changed: number;
   /** The tasks that another request changed first. */
@@ -73,6 +76,10 @@ export interface OperationInfo {
   failed: number;
   /** For a retry, the tasks that it skipped for an unmet dependency. */
   dependencyFailed?: number;
+  /** Those that it skipped because another task held their unique key, if any. Retry them again once the key is free. */
+  keyHeld?: number;
+  /** Those that it skipped because a later task had replaced or debounced them, if any. */
+  outdated?: number;
   /** The first ten failures. */
   errors: { taskId: string; error: ApiError }[];
   startedAt: Date;

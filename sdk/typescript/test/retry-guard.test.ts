@@ -25,7 +25,21 @@ for (const mode of ["server", "test client"]) {
       return (await client.workflows.enqueue("order", graph)).taskIds;
     };
     const state = async (id = "") => (await client.get(id)).state;
-    return { client, act, workOnce, order, state };
+    const decline = task("decline", { queue }, () => Promise.reject(new Permanent("declined")));
+    const inputs = task("inputs", { queue }, (_: null, t) =>
+      [t.schedule, t.nominalAt, t.parents.map((p) => p.state)].join(),
+    );
+    /** Runs tasks until the given one has ended. */
+    const finish = async (id = "") => {
+      while (!["completed", "dead_letter"].includes(await state(id))) {
+        if (client instanceof TestClient) await client.run([act, decline, inputs], { throwErrors: false });
+        else await client.work([act, decline, inputs], { maxTasks: 1, stopOn: [] });
+      }
+      return id;
+    };
+    const deadLetter = async (uniqueMode: "reject" | "replace") =>
+      finish((await client.enqueue(decline, undefined, { unique: "order-7", uniqueMode })).id);
+    return { client, act, inputs, workOnce, order, state, finish, deadLetter };
   }
 
   describe(mode, () => {
@@ -81,6 +95,53 @@ for (const mode of ["server", "test client"]) {
       assert.deepEqual([refused?.error?.reason, await state(copied?.newId)], ["dependency_failed", "pending"]);
       const [forced] = await client.retry(ship, { keepDependencies: false });
       assert.equal(await state(forced?.newId), "pending");
+    });
+
+    it("retries one task with a unique key at a time", { timeout }, async () => {
+      const { client, finish, deadLetter } = setUp("held");
+      const [first, second] = [await deadLetter("reject"), await deadLetter("reject")];
+      const [retried, refused] = await client.retry([first, second]);
+      assert.deepEqual([retried?.error, refused?.error?.reason], [undefined, "unique_taken"]);
+      await finish(first);
+      await client.retry(second);
+      await client.retry(first, { keepDependencies: false });
+    });
+
+    it("retries an outdated payload only on request", { timeout }, async () => {
+      const { client, deadLetter } = setUp("outdated");
+      const [old, latest] = [await deadLetter("replace"), await deadLetter("replace")];
+      const [refused, retried] = await client.retry([old, latest]);
+      assert.deepEqual([refused?.error?.reason, retried?.error], ["outdated", undefined]);
+      await client.retry(old, { keepDependencies: false });
+    });
+
+    it("runs a replaced task only on request", { timeout }, async () => {
+      const { client, act, finish } = setUp("replaced");
+      const enqueue = async () => (await client.enqueue(act, "ok", { unique: "price", uniqueMode: "replace" })).id;
+      const old = await enqueue();
+      await finish(await enqueue());
+      assert.match(await refusal(client.retry([old])), /replaced.*unfinished_only=false/);
+      assert.ok((await client.retry(old, { unfinishedOnly: false }))[0]?.newId);
+    });
+
+    it("gives a copy the inputs of its original", { timeout }, async () => {
+      const { client, act, inputs, finish } = setUp("inputs");
+      await client.schedules.put("report", "@yearly", inputs.of(null));
+      const graph = { charge: act.of("ok"), join: inputs.of(null, { after: ["charge"] }) };
+      const { join } = (await client.workflows.enqueue("order", graph)).taskIds;
+      for (const original of [join, (await client.schedules.trigger("report")) ?? ""]) {
+        await finish(original);
+        const copy = await finish((await client.retry(original, { unfinishedOnly: false }))[0]?.newId);
+        assert.deepEqual((await client.get(copy)).result, (await client.get(original)).result);
+      }
+    });
+
+    it("fails a batch whose success is ruled out", { timeout }, async () => {
+      const { client, act } = setUp("ruled-out");
+      const batch = await client.batches.create({ onSuccess: act.of("report") });
+      await client.cancel((await client.enqueue(act, "part", { inBatch: batch.id })).id);
+      await client.batches.close(batch.id);
+      assert.equal((await client.batches.get(batch.id)).outcome, "failed");
     });
 
     it("runs a completed task again only on request", { timeout }, async () => {

@@ -123,7 +123,12 @@ export class Journals {
 
   /** Reports whether a task is running or has recorded work. */
   hasWork(t: Stored): boolean {
-    return t.state === "running" || (this.#states.get(t.id)?.journal.items.some((e) => e.position) ?? false);
+    return t.state === "running" || this.hasSteps(t);
+  }
+
+  /** Reports whether a task has recorded anything in its journal. */
+  hasSteps(t: Stored): boolean {
+    return this.#states.get(t.id)?.journal.items.some((e) => e.position) ?? false;
   }
 
   /** Reports whether progress has restarted the count of a task's attempts. */

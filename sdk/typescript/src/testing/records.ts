@@ -33,6 +33,7 @@ export interface ApiNewTask {
   ref?: string;
   schedule?: string;
   nominal_at?: string;
+  retry_of?: string;
   callback_of?: string;
   callback?: string;
   on_failure?: { kind: string; queue?: string };

@@ -10,21 +10,40 @@ export interface ApiRetry {
   unfinished_only?: boolean;
 }
 
+/** What the guard knows about a task's surroundings. */
+export interface RetryContext {
+  tasks: ReadonlyMap<string, Stored>;
+  dependents: Stored[];
+  /** The task that has its unique key. */
+  holder: Stored | undefined;
+  isOutdated: boolean;
+}
+
 /** Throws if the guard refuses to retry a task. */
 export function guardRetry(
   t: Stored,
-  tasks: ReadonlyMap<string, Stored>,
-  dependents: Stored[],
+  { tasks, dependents, holder, isOutdated }: RetryContext,
   request: ApiRetry,
 ): void {
-  const refuse = (reason: string, why: string, override: string): Error =>
-    errorOf({ code: 9, reason, message: `task ${t.id} is ${t.state}: ${why}: retry it with ${override}=false` });
+  const refuse = (reason: string, why: string, override = "keep_dependencies"): Error =>
+    errorOf({
+      code: reason === "unique_taken" ? 6 : 9,
+      reason,
+      message: `task ${t.id} is ${t.state}: ${why}: retry it with ${override}=false`,
+    });
 
   const { keep_dependencies = true, unfinished_only } = request;
+  if (t.reason === "replaced" && unfinished_only !== false)
+    throw refuse("wrong_state", "a newer task has replaced it, so it was not run again", "unfinished_only");
   if ((t.state === "completed" && unfinished_only !== false) || (t.state === "cancelled" && unfinished_only))
     throw refuse("wrong_state", "it has already finished, so it was not run again", "unfinished_only");
-  if (hasEnded(t.state) && keep_dependencies && !dependenciesMet(t, tasks, dependents, request))
-    throw refuse("dependency_failed", "it was not retried, because it has an unmet dependency", "keep_dependencies");
+  if (!hasEnded(t.state) || !keep_dependencies) return;
+  if (!dependenciesMet(t, tasks, dependents, request))
+    throw refuse("dependency_failed", "it was not retried, because it has an unmet dependency");
+  if (t.state !== "dead_letter") return;
+  if (isOutdated) throw refuse("outdated", "it was not retried, because a later task has replaced or debounced it");
+  if (holder && holder !== t)
+    throw refuse("unique_taken", `it was not retried, because task ${holder.id} holds its unique key`);
 }
 
 /** A dead letter can wait for a parent again, but a copy cannot. */
