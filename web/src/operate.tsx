@@ -3,7 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { post } from "./api";
-import { SkippedByGuard } from "./bulk/forecast";
+import { countGuarded, SkippedByGuard } from "./bulk/forecast";
 import { StateCounts } from "./bulk/state-counts";
 import { useCounted } from "./counted";
 import { count, num, plural } from "./format";
@@ -45,8 +45,7 @@ export function Operate({ action, selection, what, about, waiting, close }: Chan
   const who = useGet("whoami", {}, { every: 60_000 }).data;
   const { data: n, error, counting } = useCounted(action, selection, 60_000);
   const matched = num(n?.matched);
-  const skipped = num(n?.dependency_failed);
-  const changed = matched - skipped;
+  const changed = matched - countGuarded(n);
   const blocked = n?.complete ? changed === 0 : matched === 0;
   // A partial count is not a lower bound for a retry, because any of its tasks may yet turn out to be skipped.
   const amount = n?.complete ? plural(changed, "task") : action === "retry" ? "the matching tasks" : `at least ${plural(matched, "task")}`;
@@ -98,7 +97,7 @@ export function Operate({ action, selection, what, about, waiting, close }: Chan
           </>
         )}
       </div>
-      <SkippedByGuard tasks={skipped} />
+      <SkippedByGuard of={n} />
       {action === "retry" && !selection.states?.length && <p>Delayed tasks that have never failed are left out.</p>}
       {action === "retry" && selection.states?.includes("scheduled") && (
         <p>Delayed tasks run now, even if they have never failed. Sleeping runs are left out.</p>

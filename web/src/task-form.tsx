@@ -9,7 +9,7 @@ import type { Task } from "./schema";
 import { useDependents } from "./task/dependents";
 import { GiveUpAndCostFields } from "./task/option-fields";
 import { onlyResult } from "./task/result";
-import { DependencyWarning, useRetryGuard } from "./task/retry-guard";
+import { GuardWarning, useRetryGuard } from "./task/retry-guard";
 import { requireAsShown } from "./task/shown";
 import { taskOptions } from "./task-options";
 import { Form, show } from "./ui/dialog";
@@ -57,7 +57,7 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
     settingsOf,
   });
   const [title, action] = titles[use];
-  const { anyway, guarded } = useRetryGuard();
+  const { anyway, reason, guarded } = useRetryGuard({ corrects: true });
   const dependents = useDependents(use === "correct" ? task : undefined);
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
   const unedited = use === "correct" && !edited;
@@ -101,7 +101,7 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
       run={run}
       done={use !== "correct" ? "Enqueued" : stays ? "Saved and retried" : "Enqueued a new task"}
     >
-      {anyway && task && <DependencyWarning task={task} />}
+      {anyway && task && <GuardWarning task={task} reason={reason} />}
       <div class="columns">
         <TextField label="Queue" name="queue" required {...bind("queue")} />
         <TextField label="Kind" name="kind" disabled={use === "correct"} {...bind("kind")} />

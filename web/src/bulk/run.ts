@@ -4,7 +4,7 @@ import { requestID } from "../api";
 import { count, plural } from "../format";
 import { toFailure } from "../http";
 import type { Task, TaskResult } from "../schema";
-import { isUnmetDependency, unmetDependency } from "../task/retry-guard";
+import { guardTexts } from "../task/retry-guard";
 
 /** A request for some of the tasks. */
 export interface Step {
@@ -90,7 +90,7 @@ export class BulkRun {
     for (const { error } of results) {
       if (error?.code) {
         this.refused++;
-        this.refusal ||= isUnmetDependency(error) ? unmetDependency : error.message;
+        this.refusal ||= guardTexts[error.reason] ?? error.message;
       } else this.changed++;
     }
   }

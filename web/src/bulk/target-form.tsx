@@ -7,7 +7,7 @@ import { usePoll } from "../query";
 import type { Task } from "../schema";
 import { Problem } from "../ui/basics";
 import { Form } from "../ui/dialog";
-import { SkippedByGuard, useRetryForecast } from "./forecast";
+import { countGuarded, SkippedByGuard, useRetryForecast } from "./forecast";
 import { BulkRun, type Pace, type Step } from "./run";
 import { countByState, StateCounts } from "./state-counts";
 import { loadTarget, type Reading, type Target } from "./target";
@@ -108,8 +108,8 @@ export function TargetForm(props: Props) {
     changed: target.changed,
   });
   const started = busy || run !== undefined;
-  const { skipped, exact } = useRetryForecast(props.retries && !started ? tasks : []);
-  const expected = tasks.length - skipped;
+  const { guarded, exact } = useRetryForecast(props.retries && !started ? tasks : []);
+  const expected = tasks.length - countGuarded(guarded);
   const counted = expected > 0 ? `${verb} ${exact ? "" : "up to "}${plural(expected, "task")}` : verb;
   return (
     <Form
@@ -124,7 +124,7 @@ export function TargetForm(props: Props) {
       <div aria-live="polite">
         <TargetSummary of={loaded} tasks={tasks} />
         {remarks}
-        <SkippedByGuard tasks={skipped} />
+        <SkippedByGuard of={guarded} />
       </div>
       {/* The rest of the tasks must get the same change as the first. */}
       <fieldset class="bulk-fields" disabled={started}>

@@ -7,7 +7,7 @@ import { plural } from "../format";
 import { toFailure } from "../http";
 import { go, href } from "../route";
 import type { JournalEntry, Task } from "../schema";
-import { DependencyWarning, useRetryGuard } from "../task/retry-guard";
+import { GuardWarning, useRetryGuard } from "../task/retry-guard";
 import { requireAsShown } from "../task/shown";
 import { Form, show } from "../ui/dialog";
 import { listNames, planRewind } from "./entries";
@@ -23,7 +23,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
   const hasSignals = laterSignals.length > 0 || refused;
   const lost = `${plural(removed.length, "entry", "entries")}: ${listNames(removed)}`;
   const ended = finished(task.state);
-  const { anyway, guarded } = useRetryGuard();
+  const { anyway, reason, guarded } = useRetryGuard();
   const run = async (request_id: string) => {
     await requireAsShown(task, request_id);
     const request = { task_id: task.id, name, only, signals, request_id };
@@ -43,7 +43,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
       run={run}
       close={close}
     >
-      {anyway && <DependencyWarning task={task} />}
+      {anyway && <GuardWarning task={task} reason={reason} />}
       <label class="check">
         <input type="checkbox" checked={only} onChange={(e) => setOnly(e.currentTarget.checked)} />
         <span>

@@ -139,7 +139,9 @@ function OperationPage({ id }: { id: string }) {
       <div class="wide-progress">
         <Progress of={o} />
       </div>
-      {o.state === "waiting_canary" && <p class="lead">The first tasks were retried. The operation continues unless they fail again.</p>}
+      {o.state === "waiting_canary" && (
+        <p class="lead">The first tasks were retried. The operation continues once they have run without failing.</p>
+      )}
       {o.state === "stopped" && o.canary_failed > 0 && <FailedAgain of={o} />}
       <div class="columns panels">
         <Panel title="Tasks">
@@ -149,6 +151,8 @@ function OperationPage({ id }: { id: string }) {
             <Fact name="Changed">{count(o.changed)}</Fact>
             <Fact name="Skipped (changed by others)">{num(o.skipped) > 0 && count(o.skipped)}</Fact>
             <Fact name="Skipped (dependency failed)">{num(o.dependency_failed) > 0 && count(num(o.dependency_failed))}</Fact>
+            <Fact name="Skipped (key held; retry again)">{num(o.key_held) > 0 && count(num(o.key_held))}</Fact>
+            <Fact name="Skipped (outdated)">{num(o.outdated) > 0 && count(num(o.outdated))}</Fact>
             <Fact name="Failed">{num(o.failed) > 0 && count(o.failed)}</Fact>
             <Fact name="Last canary stage">
               {o.canary_tasks > 0 && `${plural(o.canary_tasks, "task")}, ${o.canary_failed} failed again`}

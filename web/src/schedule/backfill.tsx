@@ -45,7 +45,8 @@ function Backfill({
   const preview = (signal: AbortSignal) => post("schedules/{name}:backfill", { ...range, dry_run: true }, signal);
   const found = usePoll(from && to ? ["backfill", name, from, to, rerun] : null, preview, { every: 600_000 });
   const ticks = found.data?.results ?? [];
-  const runs = ticks.filter((t) => !t.skipped).length;
+  const runs = ticks.filter((t) => !t.skipped && !t.error).length;
+  const partial = ticks.filter((t) => t.error);
   const refusal = found.data?.refusal;
   const run = async (request_id: string) => {
     const response = await post("schedules/{name}:backfill", { ...range, request_id });
@@ -82,6 +83,11 @@ function Backfill({
         )}
       </div>
       {found.data && ticks.length > 0 && <p>{describeHistory(found.data, zone)}</p>}
+      {partial[0] && (
+        <p>
+          <b>{plural(partial.length, "tick is", "ticks are")} left out.</b> For the first, {partial[0].error?.message}
+        </p>
+      )}
       {refusal && <p>The backfill is refused, because it could repeat a run. Shorten the period, or choose to run ticks again.</p>}
       <label class="check">
         <input type="checkbox" checked={rerun} onChange={(e) => setRerun(e.currentTarget.checked)} />

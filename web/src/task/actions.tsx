@@ -12,13 +12,13 @@ import { go, href } from "../route";
 import type { Task } from "../schema";
 import { correctTask, taskLike } from "../task-form";
 import { ActionButton } from "../ui/action";
-import { Button } from "../ui/basics";
+import { Button, Warning } from "../ui/basics";
 import { ask, Form, show } from "../ui/dialog";
 import { note } from "../ui/notes";
 import { cancelTask } from "./cancel";
 import { findDependents, useDependents } from "./dependents";
 import { onlyResult } from "./result";
-import { DependencyWarning, guardOf, isUnmetDependency, useRetryGuard } from "./retry-guard";
+import { canOverride, GuardWarning, guardOf, useRetryGuard } from "./retry-guard";
 import { requireAsShown } from "./shown";
 
 async function change(action: "retry" | "delete", task: Task, request_id: string, options = {}) {
@@ -28,10 +28,10 @@ async function change(action: "retry" | "delete", task: Task, request_id: string
   else if (result?.new_id) go(href(["tasks", result.new_id]));
 }
 
-/** Confirms the retry of a finished task, of a step with dependents, or of a task that the server has `refused` for an unmet dependency. */
-function RetryForm({ task, refused, close }: { task: Task; refused: boolean; close: () => void }) {
+/** Confirms the retry of a finished task, of a step with dependents, or of a task that the guard has `refused` for that reason. */
+function RetryForm({ task, refused, close }: { task: Task; refused: string; close: () => void }) {
   const copies = finished(task.state);
-  const { anyway, guarded } = useRetryGuard(refused);
+  const { anyway, reason, guarded } = useRetryGuard({ refused });
   const dependents = useDependents(task);
   const run = async (request: string) => {
     await guarded(task, (guard) => change("retry", task, request, guard));
@@ -39,7 +39,7 @@ function RetryForm({ task, refused, close }: { task: Task; refused: boolean; clo
   };
   return (
     <Form
-      title={anyway ? "Run this task without its dependency?" : "Run this task again?"}
+      title={reason === "dependency_failed" ? "Run this task without its dependency?" : "Run this task again?"}
       action={anyway ? "Run anyway" : "Run again"}
       danger={anyway || copies}
       blocked={dependents.loading}
@@ -47,9 +47,10 @@ function RetryForm({ task, refused, close }: { task: Task; refused: boolean; clo
       done={copies ? "Enqueued a new task" : "Retried the task"}
       close={close}
     >
-      {anyway && <DependencyWarning task={task} />}
+      {anyway && <GuardWarning task={task} reason={reason} />}
       {task.state === "completed" && <p>This task has completed. A new task repeats its work, including its side effects.</p>}
       {task.state === "cancelled" && <p>This task was cancelled. A new task is enqueued to do its work.</p>}
+      {task.reason === "replaced" && <Warning>A newer task or a backfill has replaced this task, so its payload may be outdated.</Warning>}
       {dependents.offer}
     </Form>
   );
@@ -62,12 +63,12 @@ export function TaskActions({ task }: { task: Task }) {
   const retry = retriesStep ? "Retry the step now" : state === "scheduled" ? "Run now" : "Retry";
   const notStarted = state === "scheduled" || state === "blocked" || state === "pending";
   const target = { tasks: [task] };
-  const confirmRetry = (refused = false) => show((close) => <RetryForm task={task} refused={refused} close={close} />);
+  const confirmRetry = (refused = "") => show((close) => <RetryForm task={task} refused={refused} close={close} />);
   const runRetry = async (request: string) => {
     if ((await findDependents(task)).length > 0) return confirmRetry();
     await change("retry", task, request, guardOf(task)).then(
       () => note("Retried the task"),
-      (e) => (isUnmetDependency(toFailure(e)) ? confirmRetry(true) : Promise.reject(e)),
+      (e) => (canOverride(toFailure(e).reason, task) ? confirmRetry(toFailure(e).reason) : Promise.reject(e)),
     );
   };
   const requeue = () =>
