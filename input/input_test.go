@@ -1,10 +1,8 @@
 package input
 
 import (
-	"archive/zip"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -100,34 +98,6 @@ func TestTime(t *testing.T) {
 	} {
 		if got, err := Time(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, %v, want %q", text, got, err, want)
-		}
-	}
-}
-
-// TestZoneRestoresSpelling checks every name in the time zone database, in lower case, in upper case and with spaces.
-func TestZoneRestoresSpelling(t *testing.T) {
-	root, err := exec.Command("go", "env", "GOROOT").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	names, err := zip.OpenReader(filepath.Join(strings.TrimSpace(string(root)), "lib", "time", "zoneinfo.zip"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer names.Close()
-	for _, f := range names.File {
-		if strings.HasSuffix(f.Name, "/") {
-			continue
-		}
-		for _, text := range []string{f.Name, strings.ToLower(f.Name), " " + strings.ToUpper(f.Name) + "\n", strings.ReplaceAll(f.Name, "_", " ")} {
-			if got := Zone(text); got != f.Name {
-				t.Errorf("%q: %q, want %q", text, got, f.Name)
-			}
-		}
-	}
-	for _, text := range []string{"", "Mars", "../etc", "Europe/"} {
-		if got := Zone(text); got != text {
-			t.Errorf("%q: %q", text, got)
 		}
 	}
 }
@@ -259,7 +229,6 @@ func FuzzValues(f *testing.F) {
 		_, pairs := Pairs(s)
 		_, whole := Whole(s)
 		_, text := Text([]byte(s))
-		Zone(s)
 		for _, err := range []error{duration, size, rate, moment, list, pairs, whole, text, CheckJSON([]byte(s))} {
 			if err != nil && (strings.Contains(err.Error(), "strconv") || strings.Contains(err.Error(), "parsing time")) {
 				t.Errorf("%q: the error exposes a library message: %v", s, err)

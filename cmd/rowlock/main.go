@@ -6,12 +6,15 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/experimental"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/base/outbound"
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	"github.com/rowlock/rowlock/internal/render"
 )
 
@@ -19,7 +22,17 @@ func main() {
 	// The protobuf codec only uses the process-wide pool, which must be set before any goroutine
 	// uses gRPC.
 	experimental.SetDefaultBufferPool(grpcBuffers())
+	setLocalZone(os.Getenv("TZ"))
 	os.Exit(Main(untilSignal(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Environ()))
+}
+
+// setLocalZone makes the zone that TZ names the local one. Package time would look for it only in
+// the host's files, which a container may lack. Any other value is left to package time.
+func setLocalZone(tz string) {
+	zone, err := zoneinfo.Load(strings.TrimPrefix(tz, ":"))
+	if err == nil && zone != time.UTC {
+		time.Local = zone
+	}
 }
 
 // Main runs one command and returns the exit code. When ctx is cancelled, a server or worker shuts

@@ -20,6 +20,8 @@ const preface = `The program rowlock contains the standard library of Go and the
 
 The source code of each module is at the address that is its name, under the tag that is its version. This fetches it too:
   go mod download NAME@VERSION
+
+The program also contains the IANA Time Zone Database, which is in the public domain.
 `
 
 // platforms lists the operating systems in .goreleaser.yaml. The set of included modules does not

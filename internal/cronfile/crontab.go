@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	"github.com/rowlock/rowlock/task/cron"
 	"github.com/rowlock/rowlock/worker/exec"
 )
@@ -72,7 +73,7 @@ func (t *crontab) set(where, name, value string) {
 		t.note("%s: RANDOM_DELAY is ignored: set spec.jitter_seconds for a similar effect", where)
 		return
 	case "CRON_TZ":
-		t.zone = input.Zone(value)
+		t.zone = zoneinfo.Spelling(value)
 		return
 	case "SHELL":
 		t.shell = value

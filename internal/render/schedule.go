@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -158,7 +159,7 @@ func (s Schedule) local(t *time.Time, now time.Time) string {
 	if t == nil {
 		return ""
 	}
-	if zone, err := time.LoadLocation(s.TimeZone); err == nil {
+	if zone, err := zoneinfo.Load(s.TimeZone); err == nil {
 		there := t.In(zone)
 		t = &there
 	}

@@ -22,5 +22,5 @@
 // instead: skipped times do not fire, and repeated times fire twice, so "*/15 * * * *" fires every
 // 15 minutes all year.
 //
-// The package embeds time zone data for systems that have none.
+// Time zones come from package zoneinfo.
 package cron

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"time"
-	_ "time/tzdata" // containers often have none
 
 	"github.com/cespare/xxhash/v2"
 

@@ -150,7 +150,12 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 		options = append(options, cel.Variable(name, fields[name].kind))
 	}
 	options = append(options, searchOptions()...)
-	return cel.NewEnv(options...)
+
+	zones, err := zoneOptions()
+	if err != nil {
+		return nil, err
+	}
+	return cel.NewEnv(append(options, zones...)...)
 })
 
 // parseBoolean parses and type-checks an expression, whose result must be true or false.

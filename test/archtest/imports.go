@@ -13,6 +13,7 @@ const everything = "*"
 // allowedImports lists the components that each component may import. See component for how packages are assigned.
 var allowedImports = map[string][]string{
 	"task":      {"protocol"},
+	"zoneinfo":  {"input"},
 	"protocol":  {},
 	"cert":      {"input", "socket", "names"},
 	"rowlockv1": {},
@@ -27,12 +28,12 @@ var allowedImports = map[string][]string{
 	"socket":    {},
 	"store":     {"task", "outbound", "nodeerror", "socket", "names"},
 	"raftfsm":   {"store", "task", "cert", "timing", "inprocess", "longlock", "nodeerror", "names"},
-	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock", "nodeerror", "socket", "protocol", "level", "names"},
+	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock", "nodeerror", "socket", "protocol", "level", "names", "zoneinfo"},
 	"web":       {"rowlockv1"},
 	"client":    {"rowlockv1", "cert", "input", "longlock", "socket", "protocol", "level", "names"},
 	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock", "protocol", "level"},
-	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "nodeerror", "socket", "protocol", "level", "names"},
-	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket", "protocol", "timing"},
+	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "nodeerror", "socket", "protocol", "level", "names", "zoneinfo"},
+	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket", "protocol", "timing", "zoneinfo"},
 	"embedded":  {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess", "nodeerror", "socket", "."}, // its tests use the root
 	".":         {"embedded", "store", "client", "worker", "nodeerror", "socket"},
 	"examples":  {".", "client", "worker"},
@@ -61,13 +62,18 @@ var validation = []string{"rpc/message", "rpc/fault", "task"}
 // package such as rpc/message.
 var services = []string{"rpc/internal/operations", "rpc/internal/queues", "rpc/internal/schedules", "rpc/internal/tasks"}
 
+// zoneData is the package that embeds time zone data.
+const zoneData = "internal/base/zoneinfo"
+
+// zoneUsers lists the packages that may import zoneData although their components may not. The state machine calls none of them.
+var zoneUsers = []string{"task/cron", "task/filter", "deploy/zoneinfo"}
+
 // impure matches the standard packages that the state machine must not import.
 var impure = regexp.MustCompile(`^(os|os/.*|net|net/.*|math/rand|math/rand/.*|crypto/rand|log|log/.*|sync|sync/.*|context|io/ioutil|runtime|syscall|time/tzdata)$`)
 
 // excepted lists the impure imports that are allowed because they only initialize constant data once.
 var excepted = map[string][]string{
-	"task/cron":   {"sync", "time/tzdata"}, // time zones, which containers often lack
-	"task/filter": {"sync"},                // the CEL environment
+	"task/filter": {"sync"}, // the CEL environment
 }
 
 // unlinked matches the modules that the SDK must not link.
@@ -104,6 +110,9 @@ func component(rel string) string {
 	}
 	if rel == "internal/base/excerpt" { // a leaf that the state machine uses, so it must be as pure as protocol
 		return "protocol"
+	}
+	if rel == zoneData { // a leaf that the server and the command line share
+		return "zoneinfo"
 	}
 	if rel == "internal/base/longlock" { // a leaf that the server and the SDK share
 		return "longlock"
@@ -166,6 +175,9 @@ func Imports(packages []Package) []string {
 			if target == "internal/base/excerpt" { // a leaf with which any component shortens text
 				continue
 			}
+			if target == zoneData && slices.Contains(zoneUsers, rel) {
+				continue
+			}
 			if rel == "worker/workertest" && target == "task" { // tests of handlers run on the servers' state machine, which is pure
 				continue
 			}
@@ -206,6 +218,9 @@ func Links(packages []Package) []string {
 		for _, path := range p.Deps {
 			if strings.HasPrefix(path, "go.opentelemetry.io/") && !strings.HasSuffix(rel, "/tracing") {
 				broken = append(broken, fmt.Sprintf("%s links %s, which only the packages named tracing may", p.ImportPath, path))
+			}
+			if target, _ := p.rel(path); (target == zoneData || path == "time/tzdata") && rel != "client/clienttest" { // see validation
+				broken = append(broken, fmt.Sprintf("%s links %s, but the SDK needs no time zone data", p.ImportPath, path))
 			}
 			if target, ours := p.rel(path); unlinked.MatchString(path) || ours && slices.Contains(serverLayers, component(target)) {
 				broken = append(broken, fmt.Sprintf("%s links %s, which no user of the SDK should have to", p.ImportPath, path))

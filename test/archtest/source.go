@@ -104,7 +104,8 @@ func (s *source) impurities() []string {
 	return broken
 }
 
-// Smells checks that only programs exit the process, and that no test waits for a fixed time without a reason.
+// Smells checks that only programs exit the process, that only one package loads time zones, and that no test waits for a fixed time
+// without a reason.
 func Smells(packages []Package) ([]string, error) {
 	var broken []string
 	for i := range packages {
@@ -124,6 +125,11 @@ func Smells(packages []Package) ([]string, error) {
 			} else if p.Name != "main" {
 				for _, call := range s.calls("os", "Exit") {
 					broken = append(broken, s.at(call)+": os.Exit outside of a program")
+				}
+			}
+			if rel, _ := p.rel(p.ImportPath); rel != zoneData && !strings.HasSuffix(path, "_test.go") {
+				for _, call := range s.calls("time", "LoadLocation") {
+					broken = append(broken, s.at(call)+": time.LoadLocation prefers the host's data: use zoneinfo.Load")
 				}
 			}
 		}

@@ -2,12 +2,12 @@ package schedule
 
 import (
 	"cmp"
-	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 )
 
 // readBound reads a flag that bounds a range of ticks. A time without an offset is local to the
@@ -17,7 +17,7 @@ func readBound(flag, value, zone string) (*timestamppb.Timestamp, error) {
 	if !ok {
 		return cli.TimeFlag(flag, value)
 	}
-	location, err := time.LoadLocation(input.Zone(cmp.Or(zone, "UTC")))
+	location, err := zoneinfo.Load(zoneinfo.Spelling(cmp.Or(zone, "UTC")))
 	if err != nil {
 		return nil, cli.Usagef("--%s %q: the time zone %q is unknown: want a name such as Europe/Berlin", flag, value, zone)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -16,7 +17,7 @@ func (m *Member) Schedules() pb.ScheduleServiceClient { return pb.NewScheduleSer
 // OnceADay returns a daily spec that does not fire during a test. Its time is hours away, and
 // avoids daylight saving transitions.
 func OnceADay() *pb.ScheduleSpec {
-	berlin, err := time.LoadLocation("Europe/Berlin")
+	berlin, err := zoneinfo.Load("Europe/Berlin")
 	if err != nil {
 		panic(err)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -18,7 +19,7 @@ func TestScheduleLocalDate(t *testing.T) {
 	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		c, ctx := m.Schedules(), m.Ctx()
 		for _, name := range []string{"Pacific/Kiritimati", "Pacific/Pago_Pago"} {
-			zone, _ := time.LoadLocation(name)
+			zone, _ := zoneinfo.Load(name)
 			req := &pb.PutScheduleRequest{
 				Name: strings.TrimPrefix(name, "Pacific/"), Spec: &pb.ScheduleSpec{Expression: "@every 1s", TimeZone: name},
 				Overlap: pb.Overlap_allow,

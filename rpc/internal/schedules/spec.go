@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -98,7 +98,7 @@ func (s *Service) put(req *pb.PutScheduleRequest) (*task.PutSchedule, *cron.Sche
 
 func scheduleSpec(out *task.ScheduleSpec, in *pb.ScheduleSpec) (err error) {
 	out.Expression = in.GetExpression()
-	out.TimeZone = input.Zone(in.GetTimeZone())
+	out.TimeZone = zoneinfo.Spelling(in.GetTimeZone())
 	if out.Jitter, err = message.Microseconds("spec.", "jitter_seconds", in.GetJitterSeconds()); err != nil {
 		return err
 	}
