@@ -58,7 +58,8 @@ func TestNoFieldIsLost(t *testing.T) {
 	apifields.Check(t, convert[Status, pb.GetStatusResponse], omitted{
 		"members use them to form a cluster": "GetStatusResponse.founded GetStatusResponse.self Member.server_id",
 		"they diagnose servers, which is the command line's job": `GetStatusResponse.timeline GetStatusResponse.archive
-			GetStatusResponse.condition GetStatusResponse.wall_time GetStatusResponse.problems Member.problem Member.replaced`,
+			GetStatusResponse.condition GetStatusResponse.wall_time GetStatusResponse.problems GetStatusResponse.time_zone_data
+			Member.problem Member.replaced`,
 	})
 	apifields.Check(t, convert[WorkerInfo, pb.Worker], omitted{"Workers lists only open sessions": "Worker.lost_at Worker.lost_reason"})
 	apifields.Check(t, convert[WorkflowInfo, pb.Workflow], nil)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/internal/base/inprocess"
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/members"
@@ -48,7 +49,7 @@ func (s *clusterService) GetStatus(ctx context.Context, req *pb.GetStatusRequest
 		ClusterId: st.ClusterID, NodeId: st.NodeID, Role: st.State, LeaderAddress: st.LeaderAddress,
 		Term: st.Term, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, CheckpointIndex: st.DurableIndex,
 		Version: s.version, FeatureLevel: st.FeatureLevel, SupportedLevel: st.SupportedLevel, LogBytes: st.LogBytes, StateBytes: st.StateBytes, Degraded: st.Degraded,
-		HttpAddress: s.http, WallTime: message.TimestampOf(s.now()),
+		HttpAddress: s.http, WallTime: message.TimestampOf(s.now()), TimeZoneData: zoneinfo.Version(),
 		StateTime: message.Timestamp(st.StateTime), Founded: st.LastIndex > 0,
 		Self: &pb.Member{Id: st.NodeID, ServerId: st.ServerID, Address: st.Address}, Condition: members.ViewCondition(&st.Condition),
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	"github.com/rowlock/rowlock/internal/render"
 )
 
@@ -40,6 +41,7 @@ func versionCommand(p *cli.Program) *cobra.Command {
 	out := p.OutputFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		v := version()
+		v.TimeZoneData = zoneinfo.Version()
 		return out.Print(v, func(t *render.Table) {
 			t.Pair("version", v.Version)
 			t.Pair("commit", v.Commit)
@@ -48,6 +50,7 @@ func versionCommand(p *cli.Program) *cobra.Command {
 			}
 			t.Pair("built from", v.CommitTime)
 			t.Pair("go", v.Go+" "+v.Platform)
+			t.Pair("time zones", v.TimeZoneData)
 		})
 	}
 	return cmd
@@ -62,6 +65,8 @@ type versionInfo struct {
 	Modified bool   `json:"modified"`
 	Go       string `json:"go_version"`
 	Platform string `json:"platform"`
+	// TimeZoneData is the version of the data that the binary uses on this host.
+	TimeZoneData string `json:"time_zone_data"`
 }
 
 func version() versionInfo {

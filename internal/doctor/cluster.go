@@ -224,6 +224,7 @@ func (d *Doctor) compareMembers() {
 			"the members run different versions: %s", strings.Join(all, ", "))
 	}
 
+	d.compareZoneData()
 	d.checkQuorum()
 	d.checkSuspended()
 	d.checkClockSpread()

@@ -19,6 +19,7 @@ type Cluster struct {
 	AppliedIndex    uint64     `json:"applied_index"`
 	CheckpointIndex uint64     `json:"checkpoint_index"`
 	Version         string     `json:"version"`
+	TimeZoneData    string     `json:"time_zone_data,omitempty"`
 	FeatureLevel    uint32     `json:"feature_level"`
 	SupportedLevel  uint32     `json:"supported_level"`
 	MaxFeatureLevel uint32     `json:"max_feature_level,omitempty"`
@@ -124,6 +125,7 @@ func (c Cluster) Table(t *Table, now time.Time) {
 	if c.MaxFeatureLevel != 0 {
 		t.Pair("max feature level", fmt.Sprint(c.MaxFeatureLevel))
 	}
+	t.Pair("time zones", c.TimeZoneData)
 	t.Pair("state time", Clock(c.StateTime, now))
 	t.Pair("timeline", c.Timeline.text(now))
 	t.Pair("suspended", c.suspension(now))

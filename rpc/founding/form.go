@@ -18,6 +18,7 @@ import (
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/internal/base/network"
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -341,6 +342,7 @@ func (w *pendingServer) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.Ge
 	w.mu.Unlock()
 	return &pb.GetStatusResponse{
 		Degraded: because, ClusterId: w.promised(), NodeId: w.self.NodeID, Role: w.role, Version: w.version, SupportedLevel: w.self.SupportedLevel, Self: w.member(),
+		TimeZoneData: zoneinfo.Version(),
 	}, nil
 }
 

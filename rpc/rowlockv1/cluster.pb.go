@@ -476,7 +476,9 @@ type GetStatusResponse struct {
 	WallTime    *timestamppb.Timestamp `protobuf:"bytes,32,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
 	Condition   *Condition             `protobuf:"bytes,33,opt,name=condition,proto3" json:"condition,omitempty"`
 	// The problems that degraded describes, one by one. Empty for a server that is forming or joining.
-	Problems      []*MemberProblem `protobuf:"bytes,34,rep,name=problems,proto3" json:"problems,omitempty"`
+	Problems []*MemberProblem `protobuf:"bytes,34,rep,name=problems,proto3" json:"problems,omitempty"`
+	// The version of the responding member's time zone data, such as 2026a. It is unknown if ZONEINFO names data without a version.
+	TimeZoneData  string `protobuf:"bytes,35,opt,name=time_zone_data,json=timeZoneData,proto3" json:"time_zone_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -712,6 +714,13 @@ func (x *GetStatusResponse) GetProblems() []*MemberProblem {
 		return x.Problems
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetTimeZoneData() string {
+	if x != nil {
+		return x.TimeZoneData
+	}
+	return ""
 }
 
 // MemberProblem is a problem that a member keeps running with.
@@ -3040,7 +3049,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"(\n" +
 	"\x10GetStatusRequest\x12\x14\n" +
-	"\x05probe\x18\x01 \x01(\bR\x05probe\"\x96\t\n" +
+	"\x05probe\x18\x01 \x01(\bR\x05probe\"\xbc\t\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -3075,7 +3084,8 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\fhttp_address\x18\x1f \x01(\tR\vhttpAddress\x127\n" +
 	"\twall_time\x18  \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\x123\n" +
 	"\tcondition\x18! \x01(\v2\x15.rowlock.v1.ConditionR\tcondition\x125\n" +
-	"\bproblems\x18\" \x03(\v2\x19.rowlock.v1.MemberProblemR\bproblemsB\x14\n" +
+	"\bproblems\x18\" \x03(\v2\x19.rowlock.v1.MemberProblemR\bproblems\x12$\n" +
+	"\x0etime_zone_data\x18# \x01(\tR\ftimeZoneDataB\x14\n" +
 	"\x12_max_feature_level\"=\n" +
 	"\rMemberProblem\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
