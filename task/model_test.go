@@ -282,6 +282,8 @@ func (m *model) execute(c task.Command) task.Result {
 		return m.backfillSchedule(c)
 	case *task.FireSchedules:
 		return items(c.Ticks, m.fireOne)
+	case *task.RetimeSchedules:
+		return m.retimeSchedules(c)
 	case *task.CreateBatch:
 		return m.createBatch(c)
 	case *task.CloseBatch:

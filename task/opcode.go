@@ -83,6 +83,7 @@ const (
 	opSetKeyLimits        opcode = 65
 	opRecordRenewer       opcode = 66
 	opCutErrors           opcode = 67
+	opRetimeSchedules     opcode = 68
 
 	// opcodeEnd is one more than the last opcode, provided that the numbers have no gaps. It is
 	// not stored.
@@ -164,6 +165,7 @@ var commandTypes = [opcodeEnd]func() Command{
 	opSetKeyLimits:        func() Command { return new(SetKeyLimits) },
 	opRecordRenewer:       func() Command { return new(RecordRenewer) },
 	opCutErrors:           func() Command { return new(CutErrors) },
+	opRetimeSchedules:     func() Command { return new(RetimeSchedules) },
 }
 
 // newCommand returns an empty command, or nil for an unknown opcode.

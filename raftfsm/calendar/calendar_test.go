@@ -26,7 +26,7 @@ func TestLateTicks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := calendar{parsed, "s"}
+		c := calendar{Schedule: parsed, name: "s"}
 		start := time.Unix(1_774_000_000, 0).UnixMicro()
 		first := c.after(start)
 		d := &task.DueSchedule{Name: "s", Revision: 3, Spec: spec, Nominal: first.nominal, Due: first.due, Policy: task.SchedulePolicy{
@@ -34,7 +34,7 @@ func TestLateTicks(t *testing.T) {
 			CatchUp: uint32(rapid.SampledFrom([]int{0, 1, 10, 1000}).Draw(t, "catch up")), Grace: 60 * second,
 		}}
 		now := first.due + rapid.SampledFrom([]task.Duration{0, 30 * second, 61 * second, 900 * second, 3600 * second, 86400 * second}).Draw(t, "behind")
-		ticks := appendTicks(nil, parsed, d, now)
+		ticks := appendTicks(nil, c, d, now)
 
 		var late []nominalTick
 		at := first

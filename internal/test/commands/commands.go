@@ -144,6 +144,7 @@ func All() []Sample {
 		{&task.SetKeyLimits{Keys: []task.KeyChange{keyLimit}}, HasShare | ForTeams},
 		{&task.RecordRenewer{}, 0},
 		{&task.CutErrors{}, 0},
+		{&task.RetimeSchedules{}, 0},
 	}
 }
 
