@@ -116,7 +116,7 @@ spec:
 	expect(t, schedules, `shop.tidy|5 4 1-31/2 * mon|Asia/Tokyo|{"image":"tidy","args":["--days","007"],"env":{"A":"b"}}`,
 		`blog.tidy|@hourly|UTC|{}`)
 	expectNotes(t, notes, "kind ConfigMap", "not converted: volumes, variable KEY, container proxy")
-	for i, want := range []string{"terminate true {skip 200} 1 600", "allow false {fire_once 0} 7 0"} {
+	for i, want := range []string{"terminate true {skip 200} 1 600", "allow false {fire_once 1} 7 0"} {
 		s := schedules[i]
 		if got := fmt.Sprintf("%v %v %v %v %v", s.Overlap, s.Paused, s.Misfire, s.Task.MaxAttempts, s.Task.TimeoutSeconds); got != want {
 			t.Errorf("%s has the policies %s, want %s", s.Name, got, want)

@@ -75,7 +75,6 @@ const (
 )
 
 var (
-	overlaps = map[string]string{"": "allow", "Allow": "allow", "Forbid": "skip", "Replace": "terminate"}
 	// irrelevant lists fields that the API server fills in and that do not change what a job does.
 	irrelevant = []string{
 		"restartPolicy", "dnsPolicy", "schedulerName", "terminationGracePeriodSeconds", "terminationMessagePath", "terminationMessagePolicy",
@@ -135,8 +134,8 @@ func (c *Converter) addCronJob(o *object) error {
 	job := &spec.JobTemplate.Spec
 	s := Schedule{
 		Name: o.Metadata.Name, Spec: Spec{Expression: strings.TrimSpace(spec.Schedule), TimeZone: spec.TimeZone},
-		Task:    Task{Kind: o.Metadata.Name, MaxAttempts: defaultBackoffLimit + 1, TimeoutSeconds: job.ActiveDeadlineSeconds},
-		Misfire: Misfire{Policy: "fire_once"}, Overlap: overlaps[spec.ConcurrencyPolicy], Paused: spec.Suspend,
+		Task:      Task{Kind: o.Metadata.Name, MaxAttempts: defaultBackoffLimit + 1, TimeoutSeconds: job.ActiveDeadlineSeconds},
+		Paused:    spec.Suspend,
 		qualifier: o.Metadata.Namespace,
 	}
 	switch {
@@ -144,15 +143,13 @@ func (c *Converter) addCronJob(o *object) error {
 		return errors.New("metadata.name is missing or invalid")
 	case s.Spec.Expression == "":
 		return errors.New("spec.schedule is missing")
-	case s.Overlap == "":
+	case overlaps[spec.ConcurrencyPolicy] == "":
 		return fmt.Errorf("spec.concurrencyPolicy %q: want Allow, Forbid or Replace", spec.ConcurrencyPolicy)
 	}
 	if match := zonePrefix.FindStringSubmatch(s.Spec.Expression); match != nil {
 		s.Spec = Spec{Expression: match[2], TimeZone: match[1]}
 	}
-	if deadline := spec.StartingDeadlineSeconds; deadline != nil {
-		s.Misfire = Misfire{Policy: "skip", GraceSeconds: max(*deadline, 1)}
-	}
+	s.Misfire, s.Overlap = spec.policies(s.Spec.Expression)
 	if job.BackoffLimit != nil {
 		s.Task.MaxAttempts = min(max(*job.BackoffLimit, 0), maxAttempts-1) + 1
 	}
