@@ -19,7 +19,7 @@ var scenarios = []struct {
 	helm int
 }{
 	{"chart", 4}, {"manifests", 3}, {"disaster", 4}, {"credentials", 3}, {"upgrade", 3}, {"upgrade", 4}, {"rollout", 4}, {"template", 3},
-	{"keys", 4}, {"backups", 3},
+	{"keys", 4}, {"backups", 3}, {"preview", 4},
 }
 
 // TestDocs runs the documented procedures. They share one control plane, and each has its own namespace.
