@@ -138,9 +138,22 @@ func compile(text string, strict bool) (*Filter, error) {
 	return filter, nil
 }
 
+// shared holds the result of newEnvironment. With sync.OnceValues, a program that uses only
+// fingerprints, such as the outbox's relay, would link the environment and its time zone data.
+var shared struct {
+	once sync.Once
+	env  *cel.Env
+	err  error
+}
+
 // environment returns the CEL environment that all expressions share. Creating it takes a few
 // milliseconds.
-var environment = sync.OnceValues(func() (*cel.Env, error) {
+func environment() (*cel.Env, error) {
+	shared.once.Do(func() { shared.env, shared.err = newEnvironment() })
+	return shared.env, shared.err
+}
+
+func newEnvironment() (*cel.Env, error) {
 	options := []cel.EnvOption{
 		cel.ParserRecursionLimit(maxDepth),
 		cel.ParserExpressionSizeLimit(MaxText),
@@ -156,7 +169,7 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 		return nil, err
 	}
 	return cel.NewEnv(append(options, zones...)...)
-})
+}
 
 // parseBoolean parses and type-checks an expression, whose result must be true or false.
 func parseBoolean(env *cel.Env, text string) (*cel.Ast, error) {

@@ -68,6 +68,10 @@ const zoneData = "internal/base/zoneinfo"
 // zoneUsers lists the packages that may import zoneData although their components may not. The state machine calls none of them.
 var zoneUsers = []string{"task/cron", "task/filter", "deploy/zoneinfo"}
 
+// dropsZoneData lists the packages of the SDK that depend on zoneData through rpc/message, but never call it. A test of the relay checks
+// that the linker drops the data.
+var dropsZoneData = []string{"client/clienttest", "client/outbox/relay"}
+
 // impure matches the standard packages that the state machine must not import.
 var impure = regexp.MustCompile(`^(os|os/.*|net|net/.*|math/rand|math/rand/.*|crypto/rand|log|log/.*|sync|sync/.*|context|io/ioutil|runtime|syscall|time/tzdata)$`)
 
@@ -219,7 +223,7 @@ func Links(packages []Package) []string {
 			if strings.HasPrefix(path, "go.opentelemetry.io/") && !strings.HasSuffix(rel, "/tracing") {
 				broken = append(broken, fmt.Sprintf("%s links %s, which only the packages named tracing may", p.ImportPath, path))
 			}
-			if target, _ := p.rel(path); (target == zoneData || path == "time/tzdata") && rel != "client/clienttest" { // see validation
+			if target, _ := p.rel(path); path == "time/tzdata" || target == zoneData && !slices.Contains(dropsZoneData, rel) {
 				broken = append(broken, fmt.Sprintf("%s links %s, but the SDK needs no time zone data", p.ImportPath, path))
 			}
 			if target, ours := p.rel(path); unlinked.MatchString(path) || ours && slices.Contains(serverLayers, component(target)) {

@@ -1,6 +1,7 @@
 package zoneinfo
 
 import (
+	"archive/zip"
 	"cmp"
 	"fmt"
 	"io/fs"
@@ -26,13 +27,25 @@ func Version() string { return process().version }
 // Problem returns why ZONEINFO is ignored, or nil.
 func Problem() error { return process().problem }
 
+// shared holds the database of this process. With sync.OnceValue, the linker would keep the embedded
+// data in a program that loads no zone.
+var shared struct {
+	once     sync.Once
+	database *database
+}
+
 // process returns the database of this process.
-var process = sync.OnceValue(func() *database {
-	return newDatabase(os.Getenv("ZONEINFO"), "/usr/share/zoneinfo", "/etc/zoneinfo")
-})
+func process() *database {
+	shared.once.Do(func() {
+		shared.database = newDatabase(os.Getenv("ZONEINFO"), "/usr/share/zoneinfo", "/etc/zoneinfo")
+	})
+	return shared.database
+}
 
 // database finds zones in a list of sources.
 type database struct {
+	embedded *zip.Reader
+
 	sources []fs.FS // in order of preference
 	version string  // of the first source
 	problem error   // why the override is not among the sources
@@ -43,7 +56,8 @@ type database struct {
 
 // newDatabase chooses the sources. override is the path of the preferred data, or "".
 func newDatabase(override string, hostDirs ...string) *database {
-	d := &database{sources: []fs.FS{embedded()}}
+	d := &database{embedded: openEmbedded()}
+	d.prefer(d.embedded)
 	for _, dir := range hostDirs {
 		if host := os.DirFS(dir); VersionOf(host) > VersionOf(d.sources[0]) {
 			d.prefer(host)

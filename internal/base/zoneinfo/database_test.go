@@ -28,7 +28,7 @@ func winterOffset(t *testing.T, d *database, name string) int {
 // dirWith returns a directory with a tzdata.zi and one zone, America/Vancouver, which has the rules of another zone.
 func dirWith(t *testing.T, firstLine, rulesOf string) string {
 	t.Helper()
-	rules, err := fs.ReadFile(embedded(), rulesOf)
+	rules, err := fs.ReadFile(process().embedded, rulesOf)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func dirWith(t *testing.T, firstLine, rulesOf string) string {
 }
 
 func TestChoiceOfData(t *testing.T) {
-	own := VersionOf(embedded())
+	own := VersionOf(process().embedded)
 	const ownOffset = -7 * hour // British Columbia stopped turning its clocks back in 2026
 	older := dirWith(t, "# version 2025b", "America/Los_Angeles")
 	newer := dirWith(t, "# version 2999a-rearguard", "Asia/Tokyo")
@@ -105,7 +105,7 @@ func TestVersionOfReadsWhatWasWritten(t *testing.T) {
 
 // TestEveryEmbeddedZone loads each zone, and spells its name in lower case, in upper case and with spaces.
 func TestEveryEmbeddedZone(t *testing.T) {
-	files := embedded().File
+	files := process().embedded.File
 	if len(files) < 590 {
 		t.Fatalf("the archive has only %d files", len(files))
 	}
@@ -114,7 +114,7 @@ func TestEveryEmbeddedZone(t *testing.T) {
 		if name == "+VERSION" {
 			continue
 		}
-		data, err := fs.ReadFile(embedded(), name)
+		data, err := fs.ReadFile(process().embedded, name)
 		if err == nil {
 			_, err = time.LoadLocationFromTZData(name, data)
 		}

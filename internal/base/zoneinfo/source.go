@@ -8,7 +8,6 @@ import (
 	"os"
 	"regexp"
 	"strings"
-	"sync"
 )
 
 // archive has the compiled files of the IANA time zone database, which is in the public domain.
@@ -16,14 +15,14 @@ import (
 //go:embed zoneinfo.zip
 var archive string
 
-// embedded returns the files in archive.
-var embedded = sync.OnceValue(func() *zip.Reader {
+// openEmbedded returns the files in archive.
+func openEmbedded() *zip.Reader {
 	files, err := zip.NewReader(strings.NewReader(archive), int64(len(archive)))
 	if err != nil {
 		panic("zoneinfo: the embedded archive is damaged: " + err.Error())
 	}
 	return files
-})
+}
 
 // openPath returns the files in a directory or a zip file. A zip file stays open.
 func openPath(path string) (fs.FS, error) {

@@ -14,7 +14,7 @@ func Spelling(name string) string {
 	if typed == "" {
 		return name
 	}
-	for _, file := range embedded().File {
+	for _, file := range process().embedded.File {
 		if len(file.Name) == len(typed) && strings.EqualFold(file.Name, typed) {
 			return file.Name
 		}
