@@ -148,7 +148,7 @@ func (e *Examiner) batchSymptom(queue *task.Queue) (Symptom, uint64) {
 	}
 	warning := capitalized(failures.text()) + example + "." + e.suggestJoinedRetry(&failures.latest)
 	if failures.latest.Dropped > 0 {
-		warning += " Enqueue the callback yourself if it is still needed, and then run: rowlock batch cancel " + failures.latest.Batch.String()
+		warning += fmt.Sprintf(" Enqueue the callback yourself if it is still needed, and then run: rowlock batch cancel %s", failures.latest.Batch)
 	}
 	return Symptom{Since: failures.since, Task: id, Warning: warning}, failures.count
 }

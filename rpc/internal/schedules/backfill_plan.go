@@ -166,8 +166,8 @@ func (t *plannedTick) refusal() error {
 	run := t.partial.Group.Noun()
 	retry := "rowlock task retry " + id.String()
 	if t.partial.Group != task.NoGroup {
-		where := advice.ShellWord(fmt.Sprintf("%s_id == %q", run, id))
-		retry = "rowlock dlq retry --where " + where + ", and its cancelled tasks by ID"
+		where := fmt.Sprintf("%s_id == %q", run, id)
+		retry = "rowlock dlq retry --where " + advice.ShellWord(where) + ", and its cancelled tasks by ID"
 	}
 	return fault.New(codes.FailedPrecondition, "partly_completed",
 		"this tick's %s %s did not complete, but a part of its work may be done: to finish it, retry it with %s; "+
