@@ -94,7 +94,9 @@ type Token struct {
 	// The OIDC group whose members have these grants.
 	Group string `protobuf:"bytes,9,opt,name=group,proto3" json:"group,omitempty"`
 	// When the grant to the subject or group expires. Unset if it never expires.
-	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	// A digest of grants. Rotations and sign-ins do not change it.
+	Etag          *string `protobuf:"bytes,11,opt,name=etag,proto3,oneof" json:"etag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -197,6 +199,13 @@ func (x *Token) GetExpiresAt() *timestamppb.Timestamp {
 		return x.ExpiresAt
 	}
 	return nil
+}
+
+func (x *Token) GetEtag() string {
+	if x != nil && x.Etag != nil {
+		return *x.Etag
+	}
+	return ""
 }
 
 // TokenSecret describes one token of a name.
@@ -1014,9 +1023,11 @@ func (x *RotateTokenResponse) GetStillValid() *IssuedTokens {
 }
 
 type SetGrantsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Grants        []*Grant               `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Grants []*Grant               `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
+	// If it is set, fail with changed_meanwhile unless the name has this etag, or already has these grants.
+	Etag          string `protobuf:"bytes,3,opt,name=etag,proto3" json:"etag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1063,6 +1074,13 @@ func (x *SetGrantsRequest) GetGrants() []*Grant {
 		return x.Grants
 	}
 	return nil
+}
+
+func (x *SetGrantsRequest) GetEtag() string {
+	if x != nil {
+		return x.Etag
+	}
+	return ""
 }
 
 type SetGrantsResponse struct {
@@ -1113,7 +1131,9 @@ type RevokeTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The ID of the token to revoke. If empty, all tokens are revoked and the name can be reused.
-	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// If it is set, fail with changed_meanwhile unless the name has this etag.
+	Etag          string `protobuf:"bytes,3,opt,name=etag,proto3" json:"etag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1158,6 +1178,13 @@ func (x *RevokeTokenRequest) GetName() string {
 func (x *RevokeTokenRequest) GetId() string {
 	if x != nil {
 		return x.Id
+	}
+	return ""
+}
+
+func (x *RevokeTokenRequest) GetEtag() string {
+	if x != nil {
+		return x.Etag
 	}
 	return ""
 }
@@ -1705,7 +1732,7 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"3\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x16\n" +
-	"\x06queues\x18\x02 \x03(\tR\x06queues\"\xfb\x02\n" +
+	"\x06queues\x18\x02 \x03(\tR\x06queues\"\x9d\x03\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12)\n" +
@@ -1720,7 +1747,9 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x05group\x18\t \x01(\tR\x05group\x129\n" +
 	"\n" +
 	"expires_at\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"\x9e\x02\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x17\n" +
+	"\x04etag\x18\v \x01(\tH\x00R\x04etag\x88\x01\x01B\a\n" +
+	"\x05_etag\"\x9e\x02\n" +
 	"\vTokenSecret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
 	"\n" +
@@ -1785,15 +1814,17 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\v2\x11.rowlock.v1.TokenR\x05token\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\tR\x06secret\x129\n" +
 	"\vstill_valid\x18\x03 \x01(\v2\x18.rowlock.v1.IssuedTokensR\n" +
-	"stillValid\"Q\n" +
+	"stillValid\"e\n" +
 	"\x10SetGrantsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
-	"\x06grants\x18\x02 \x03(\v2\x11.rowlock.v1.GrantR\x06grants\"<\n" +
+	"\x06grants\x18\x02 \x03(\v2\x11.rowlock.v1.GrantR\x06grants\x12\x12\n" +
+	"\x04etag\x18\x03 \x01(\tR\x04etag\"<\n" +
 	"\x11SetGrantsResponse\x12'\n" +
-	"\x05token\x18\x01 \x01(\v2\x11.rowlock.v1.TokenR\x05token\"8\n" +
+	"\x05token\x18\x01 \x01(\v2\x11.rowlock.v1.TokenR\x05token\"L\n" +
 	"\x12RevokeTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"P\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
+	"\x04etag\x18\x03 \x01(\tR\x04etag\"P\n" +
 	"\x13RevokeTokenResponse\x129\n" +
 	"\vstill_valid\x18\x01 \x01(\v2\x18.rowlock.v1.IssuedTokensR\n" +
 	"stillValid\"U\n" +
@@ -1952,6 +1983,7 @@ func file_rpc_rowlockv1_access_proto_init() {
 		return
 	}
 	file_rpc_rowlockv1_task_proto_init()
+	file_rpc_rowlockv1_access_proto_msgTypes[1].OneofWrappers = []any{}
 	file_rpc_rowlockv1_access_proto_msgTypes[8].OneofWrappers = []any{}
 	file_rpc_rowlockv1_access_proto_msgTypes[13].OneofWrappers = []any{}
 	file_rpc_rowlockv1_access_proto_msgTypes[21].OneofWrappers = []any{}

@@ -51,7 +51,13 @@ type Alert struct {
 	// Fire when a queue's health has a failing_warning, hung_warning, breaker_warning or batch_warning.
 	QueueWarnings *bool `protobuf:"varint,22,opt,name=queue_warnings,json=queueWarnings,proto3,oneof" json:"queue_warnings,omitempty"`
 	// The causes that have ended, and whose resolution is not delivered yet. They are not in causes.
-	EndedCauses   []*AlertCause `protobuf:"bytes,23,rep,name=ended_causes,json=endedCauses,proto3" json:"ended_causes,omitempty"`
+	EndedCauses []*AlertCause `protobuf:"bytes,23,rep,name=ended_causes,json=endedCauses,proto3" json:"ended_causes,omitempty"`
+	// A digest of everything that PutAlert can change. Causes and notifications do not change it.
+	Etag *string `protobuf:"bytes,24,opt,name=etag,proto3,oneof" json:"etag,omitempty"`
+	// Set if a configuration file declares the alert.
+	Declared *Declaration `protobuf:"bytes,25,opt,name=declared,proto3,oneof" json:"declared,omitempty"`
+	// A digest of the webhook URL, which tells whether two URLs are the same.
+	UrlDigest     *string `protobuf:"bytes,26,opt,name=url_digest,json=urlDigest,proto3,oneof" json:"url_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -191,6 +197,27 @@ func (x *Alert) GetEndedCauses() []*AlertCause {
 	return nil
 }
 
+func (x *Alert) GetEtag() string {
+	if x != nil && x.Etag != nil {
+		return *x.Etag
+	}
+	return ""
+}
+
+func (x *Alert) GetDeclared() *Declaration {
+	if x != nil {
+		return x.Declared
+	}
+	return nil
+}
+
+func (x *Alert) GetUrlDigest() string {
+	if x != nil && x.UrlDigest != nil {
+		return *x.UrlDigest
+	}
+	return ""
+}
+
 // AlertCause is a condition for which an alert fires.
 type AlertCause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -327,6 +354,13 @@ type PutAlertRequest struct {
 	OmitOutput *bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3,oneof" json:"omit_output,omitempty"`
 	// Fire when a queue's health has a failing_warning, hung_warning, breaker_warning or batch_warning.
 	QueueWarnings bool `protobuf:"varint,22,opt,name=queue_warnings,json=queueWarnings,proto3" json:"queue_warnings,omitempty"`
+	// Fail with changed_meanwhile unless the alert has this etag, or the request would change nothing. "none" requires that it does not
+	// exist. If it is empty, the request is unconditional.
+	Etag string `protobuf:"bytes,24,opt,name=etag,proto3" json:"etag,omitempty"`
+	// Replaces the alert's declaration if it is present. One without an owner removes it.
+	Declared *Declaration `protobuf:"bytes,25,opt,name=declared,proto3" json:"declared,omitempty"`
+	// Validate the request and return the alert without storing it.
+	DryRun        bool `protobuf:"varint,26,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -427,6 +461,27 @@ func (x *PutAlertRequest) GetOmitOutput() bool {
 func (x *PutAlertRequest) GetQueueWarnings() bool {
 	if x != nil {
 		return x.QueueWarnings
+	}
+	return false
+}
+
+func (x *PutAlertRequest) GetEtag() string {
+	if x != nil {
+		return x.Etag
+	}
+	return ""
+}
+
+func (x *PutAlertRequest) GetDeclared() *Declaration {
+	if x != nil {
+		return x.Declared
+	}
+	return nil
+}
+
+func (x *PutAlertRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
 	}
 	return false
 }
@@ -598,8 +653,10 @@ func (x *ListAlertsResponse) GetLag() *Lag {
 }
 
 type DeleteAlertRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// If it is set, fail with changed_meanwhile unless the alert has this etag.
+	Etag          string `protobuf:"bytes,2,opt,name=etag,proto3" json:"etag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -637,6 +694,13 @@ func (*DeleteAlertRequest) Descriptor() ([]byte, []int) {
 func (x *DeleteAlertRequest) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *DeleteAlertRequest) GetEtag() string {
+	if x != nil {
+		return x.Etag
 	}
 	return ""
 }
@@ -762,7 +826,7 @@ var File_rpc_rowlockv1_alert_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/alert.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\x80\x05\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1frpc/rowlockv1/declaration.proto\x1a\x18rpc/rowlockv1/task.proto\"\x9c\x06\n" +
 	"\x05Alert\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queues\x18\x02 \x03(\tR\x06queues\x12&\n" +
@@ -782,11 +846,18 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\vomit_output\x18\x15 \x01(\bR\n" +
 	"omitOutput\x12*\n" +
 	"\x0equeue_warnings\x18\x16 \x01(\bH\x03R\rqueueWarnings\x88\x01\x01\x129\n" +
-	"\fended_causes\x18\x17 \x03(\v2\x16.rowlock.v1.AlertCauseR\vendedCausesB\x0f\n" +
+	"\fended_causes\x18\x17 \x03(\v2\x16.rowlock.v1.AlertCauseR\vendedCauses\x12\x17\n" +
+	"\x04etag\x18\x18 \x01(\tH\x04R\x04etag\x88\x01\x01\x128\n" +
+	"\bdeclared\x18\x19 \x01(\v2\x17.rowlock.v1.DeclarationH\x05R\bdeclared\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"url_digest\x18\x1a \x01(\tH\x06R\turlDigest\x88\x01\x01B\x0f\n" +
 	"\r_failure_rateB\x0e\n" +
 	"\f_age_secondsB\x0f\n" +
 	"\r_dead_lettersB\x11\n" +
-	"\x0f_queue_warnings\"\x87\x02\n" +
+	"\x0f_queue_warningsB\a\n" +
+	"\x05_etagB\v\n" +
+	"\t_declaredB\r\n" +
+	"\v_url_digest\"\x87\x02\n" +
 	"\n" +
 	"AlertCause\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1c\n" +
@@ -797,7 +868,7 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\averdict\x18\x15 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x16 \x01(\tR\x06reason\x12\x17\n" +
 	"\atask_id\x18\x17 \x01(\tR\x06taskId\x12\x16\n" +
-	"\x06member\x18\x05 \x01(\tR\x06member\"\x8a\x03\n" +
+	"\x06member\x18\x05 \x01(\tR\x06member\"\xec\x03\n" +
 	"\x0fPutAlertRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queues\x18\x02 \x03(\tR\x06queues\x12&\n" +
@@ -810,7 +881,10 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\tschedules\x18\x14 \x03(\tR\tschedules\x12$\n" +
 	"\vomit_output\x18\x15 \x01(\bH\x03R\n" +
 	"omitOutput\x88\x01\x01\x12%\n" +
-	"\x0equeue_warnings\x18\x16 \x01(\bR\rqueueWarningsB\x0f\n" +
+	"\x0equeue_warnings\x18\x16 \x01(\bR\rqueueWarnings\x12\x12\n" +
+	"\x04etag\x18\x18 \x01(\tR\x04etag\x123\n" +
+	"\bdeclared\x18\x19 \x01(\v2\x17.rowlock.v1.DeclarationR\bdeclared\x12\x17\n" +
+	"\adry_run\x18\x1a \x01(\bR\x06dryRunB\x0f\n" +
 	"\r_failure_rateB\x0e\n" +
 	"\f_age_secondsB\x0f\n" +
 	"\r_dead_lettersB\x0e\n" +
@@ -825,9 +899,10 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\x06alerts\x18\x01 \x03(\v2\x11.rowlock.v1.AlertR\x06alerts\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
 	"nextCursor\x12!\n" +
-	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"(\n" +
+	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"<\n" +
 	"\x12DeleteAlertRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04etag\x18\x02 \x01(\tR\x04etag\"\x15\n" +
 	"\x13DeleteAlertResponse\"&\n" +
 	"\x10TestAlertRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x13\n" +
@@ -864,30 +939,33 @@ var file_rpc_rowlockv1_alert_proto_goTypes = []any{
 	(*TestAlertRequest)(nil),      // 8: rowlock.v1.TestAlertRequest
 	(*TestAlertResponse)(nil),     // 9: rowlock.v1.TestAlertResponse
 	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
-	(*Lag)(nil),                   // 11: rowlock.v1.Lag
+	(*Declaration)(nil),           // 11: rowlock.v1.Declaration
+	(*Lag)(nil),                   // 12: rowlock.v1.Lag
 }
 var file_rpc_rowlockv1_alert_proto_depIdxs = []int32{
 	1,  // 0: rowlock.v1.Alert.causes:type_name -> rowlock.v1.AlertCause
 	10, // 1: rowlock.v1.Alert.changed_at:type_name -> google.protobuf.Timestamp
 	10, // 2: rowlock.v1.Alert.sent_at:type_name -> google.protobuf.Timestamp
 	1,  // 3: rowlock.v1.Alert.ended_causes:type_name -> rowlock.v1.AlertCause
-	10, // 4: rowlock.v1.AlertCause.since:type_name -> google.protobuf.Timestamp
-	0,  // 5: rowlock.v1.PutAlertResponse.alert:type_name -> rowlock.v1.Alert
-	0,  // 6: rowlock.v1.ListAlertsResponse.alerts:type_name -> rowlock.v1.Alert
-	11, // 7: rowlock.v1.ListAlertsResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 8: rowlock.v1.AlertService.PutAlert:input_type -> rowlock.v1.PutAlertRequest
-	4,  // 9: rowlock.v1.AlertService.ListAlerts:input_type -> rowlock.v1.ListAlertsRequest
-	6,  // 10: rowlock.v1.AlertService.DeleteAlert:input_type -> rowlock.v1.DeleteAlertRequest
-	8,  // 11: rowlock.v1.AlertService.TestAlert:input_type -> rowlock.v1.TestAlertRequest
-	3,  // 12: rowlock.v1.AlertService.PutAlert:output_type -> rowlock.v1.PutAlertResponse
-	5,  // 13: rowlock.v1.AlertService.ListAlerts:output_type -> rowlock.v1.ListAlertsResponse
-	7,  // 14: rowlock.v1.AlertService.DeleteAlert:output_type -> rowlock.v1.DeleteAlertResponse
-	9,  // 15: rowlock.v1.AlertService.TestAlert:output_type -> rowlock.v1.TestAlertResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	11, // 4: rowlock.v1.Alert.declared:type_name -> rowlock.v1.Declaration
+	10, // 5: rowlock.v1.AlertCause.since:type_name -> google.protobuf.Timestamp
+	11, // 6: rowlock.v1.PutAlertRequest.declared:type_name -> rowlock.v1.Declaration
+	0,  // 7: rowlock.v1.PutAlertResponse.alert:type_name -> rowlock.v1.Alert
+	0,  // 8: rowlock.v1.ListAlertsResponse.alerts:type_name -> rowlock.v1.Alert
+	12, // 9: rowlock.v1.ListAlertsResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 10: rowlock.v1.AlertService.PutAlert:input_type -> rowlock.v1.PutAlertRequest
+	4,  // 11: rowlock.v1.AlertService.ListAlerts:input_type -> rowlock.v1.ListAlertsRequest
+	6,  // 12: rowlock.v1.AlertService.DeleteAlert:input_type -> rowlock.v1.DeleteAlertRequest
+	8,  // 13: rowlock.v1.AlertService.TestAlert:input_type -> rowlock.v1.TestAlertRequest
+	3,  // 14: rowlock.v1.AlertService.PutAlert:output_type -> rowlock.v1.PutAlertResponse
+	5,  // 15: rowlock.v1.AlertService.ListAlerts:output_type -> rowlock.v1.ListAlertsResponse
+	7,  // 16: rowlock.v1.AlertService.DeleteAlert:output_type -> rowlock.v1.DeleteAlertResponse
+	9,  // 17: rowlock.v1.AlertService.TestAlert:output_type -> rowlock.v1.TestAlertResponse
+	14, // [14:18] is the sub-list for method output_type
+	10, // [10:14] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_alert_proto_init() }
@@ -895,6 +973,7 @@ func file_rpc_rowlockv1_alert_proto_init() {
 	if File_rpc_rowlockv1_alert_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_declaration_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_alert_proto_msgTypes[0].OneofWrappers = []any{}
 	file_rpc_rowlockv1_alert_proto_msgTypes[2].OneofWrappers = []any{}

@@ -34,7 +34,7 @@ const (
 //
 // Create a batch, add tasks with NewTask.batch_id, and close it. on_success and on_complete are enqueued only after it is closed. A batch
 // is kept for up to 24 h after it is closed and all its tasks and callbacks have finished, and for as long as retrying its dead letters
-// could still enqueue on_success. An open batch closes automatically after idle_timeout_seconds.
+// could still enqueue on_success. An open batch closes once it has had no waiting or running task for idle_timeout_seconds.
 type BatchServiceClient interface {
 	CreateBatch(ctx context.Context, in *CreateBatchRequest, opts ...grpc.CallOption) (*CreateBatchResponse, error)
 	GetBatch(ctx context.Context, in *GetBatchRequest, opts ...grpc.CallOption) (*GetBatchResponse, error)
@@ -113,7 +113,7 @@ func (c *batchServiceClient) CancelBatch(ctx context.Context, in *CancelBatchReq
 //
 // Create a batch, add tasks with NewTask.batch_id, and close it. on_success and on_complete are enqueued only after it is closed. A batch
 // is kept for up to 24 h after it is closed and all its tasks and callbacks have finished, and for as long as retrying its dead letters
-// could still enqueue on_success. An open batch closes automatically after idle_timeout_seconds.
+// could still enqueue on_success. An open batch closes once it has had no waiting or running task for idle_timeout_seconds.
 type BatchServiceServer interface {
 	CreateBatch(context.Context, *CreateBatchRequest) (*CreateBatchResponse, error)
 	GetBatch(context.Context, *GetBatchRequest) (*GetBatchResponse, error)

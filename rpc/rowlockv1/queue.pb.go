@@ -472,8 +472,12 @@ type Queue struct {
 	// The limit on history_bytes that is in force, apart from quotas: retention_bytes or its default. 0 is no limit. Unset in lists.
 	HistoryLimitBytes *uint64      `protobuf:"varint,22,opt,name=history_limit_bytes,json=historyLimitBytes,proto3,oneof" json:"history_limit_bytes,omitempty"`
 	Health            *QueueHealth `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// A digest of settings and declared, or "none" if the queue has neither. Tasks, pauses and holds do not change it.
+	Etag *string `protobuf:"bytes,31,opt,name=etag,proto3,oneof" json:"etag,omitempty"`
+	// Set if a configuration file declares the queue.
+	Declared      *Declaration `protobuf:"bytes,32,opt,name=declared,proto3,oneof" json:"declared,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
@@ -663,6 +667,20 @@ func (x *Queue) GetHistoryLimitBytes() uint64 {
 func (x *Queue) GetHealth() *QueueHealth {
 	if x != nil {
 		return x.Health
+	}
+	return nil
+}
+
+func (x *Queue) GetEtag() string {
+	if x != nil && x.Etag != nil {
+		return *x.Etag
+	}
+	return ""
+}
+
+func (x *Queue) GetDeclared() *Declaration {
+	if x != nil {
+		return x.Declared
 	}
 	return nil
 }
@@ -1035,8 +1053,15 @@ type SetQueueRequest struct {
 	Settings *QueueSettings         `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
 	// The names of the settings to change. If empty, all non-zero settings are changed, and fairness, begun_first and breaker if they are
 	// present. A named setting that is unset returns to its built-in default.
-	Fields        []string `protobuf:"bytes,3,rep,name=fields,proto3" json:"fields,omitempty"`
-	RequestId     string   `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Fields    []string `protobuf:"bytes,3,rep,name=fields,proto3" json:"fields,omitempty"`
+	RequestId string   `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Fail with changed_meanwhile unless the queue has this etag, or the request would change nothing. A missing queue has "none". If it is
+	// empty, the request is unconditional.
+	Etag string `protobuf:"bytes,5,opt,name=etag,proto3" json:"etag,omitempty"`
+	// Replaces the queue's declaration if it is present. One without an owner removes it.
+	Declared *Declaration `protobuf:"bytes,6,opt,name=declared,proto3" json:"declared,omitempty"`
+	// Validate the request and change nothing. The response has only the queue's name, and the settings and declaration that it would get.
+	DryRun        bool `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1097,6 +1122,27 @@ func (x *SetQueueRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *SetQueueRequest) GetEtag() string {
+	if x != nil {
+		return x.Etag
+	}
+	return ""
+}
+
+func (x *SetQueueRequest) GetDeclared() *Declaration {
+	if x != nil {
+		return x.Declared
+	}
+	return nil
+}
+
+func (x *SetQueueRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
 }
 
 type SetQueueResponse struct {
@@ -1550,9 +1596,11 @@ func (x *PurgeQueueResponse) GetReplayed() bool {
 }
 
 type DeleteQueueRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	RequestId     string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// If it is set, fail with changed_meanwhile unless the queue has this etag.
+	Etag          string `protobuf:"bytes,3,opt,name=etag,proto3" json:"etag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1597,6 +1645,13 @@ func (x *DeleteQueueRequest) GetName() string {
 func (x *DeleteQueueRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *DeleteQueueRequest) GetEtag() string {
+	if x != nil {
+		return x.Etag
 	}
 	return ""
 }
@@ -2547,7 +2602,7 @@ var File_rpc_rowlockv1_queue_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/queue.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xe0\t\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1frpc/rowlockv1/declaration.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xe0\t\n" +
 	"\rQueueSettings\x12!\n" +
 	"\fmax_attempts\x18\x01 \x01(\rR\vmaxAttempts\x12*\n" +
 	"\x11max_worker_deaths\x18\x02 \x01(\rR\x0fmaxWorkerDeaths\x12'\n" +
@@ -2594,7 +2649,7 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\x05tasks\x18\x01 \x01(\rR\x05tasks\x12\x1f\n" +
 	"\vper_seconds\x18\x02 \x01(\x01R\n" +
 	"perSeconds\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xbd\a\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xa6\b\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x12\x1a\n" +
@@ -2621,11 +2676,15 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\x04held\x18\x14 \x01(\x04H\x01R\x04held\x88\x01\x01\x12B\n" +
 	"\ropen_breakers\x18\x15 \x01(\v2\x18.rowlock.v1.OpenBreakersH\x02R\fopenBreakers\x88\x01\x01\x123\n" +
 	"\x13history_limit_bytes\x18\x16 \x01(\x04H\x03R\x11historyLimitBytes\x88\x01\x01\x12/\n" +
-	"\x06health\x18\x1e \x01(\v2\x17.rowlock.v1.QueueHealthR\x06healthB\x10\n" +
+	"\x06health\x18\x1e \x01(\v2\x17.rowlock.v1.QueueHealthR\x06health\x12\x17\n" +
+	"\x04etag\x18\x1f \x01(\tH\x04R\x04etag\x88\x01\x01\x128\n" +
+	"\bdeclared\x18  \x01(\v2\x17.rowlock.v1.DeclarationH\x05R\bdeclared\x88\x01\x01B\x10\n" +
 	"\x0e_journal_bytesB\a\n" +
 	"\x05_heldB\x10\n" +
 	"\x0e_open_breakersB\x16\n" +
-	"\x14_history_limit_bytes\"O\n" +
+	"\x14_history_limit_bytesB\a\n" +
+	"\x05_etagB\v\n" +
+	"\t_declared\"O\n" +
 	"\fOpenBreakers\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12)\n" +
 	"\x05first\x18\x02 \x03(\v2\x13.rowlock.v1.BreakerR\x05first\"\xea\x01\n" +
@@ -2650,13 +2709,16 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\x05stale\x18\x02 \x01(\bR\x05stale\"^\n" +
 	"\x10GetQueueResponse\x12'\n" +
 	"\x05queue\x18\x01 \x01(\v2\x11.rowlock.v1.QueueR\x05queue\x12!\n" +
-	"\x03lag\x18\x02 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"\x93\x01\n" +
+	"\x03lag\x18\x02 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"\xf5\x01\n" +
 	"\x0fSetQueueRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +
 	"\bsettings\x18\x02 \x01(\v2\x19.rowlock.v1.QueueSettingsR\bsettings\x12\x16\n" +
 	"\x06fields\x18\x03 \x03(\tR\x06fields\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"i\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04etag\x18\x05 \x01(\tR\x04etag\x123\n" +
+	"\bdeclared\x18\x06 \x01(\v2\x17.rowlock.v1.DeclarationR\bdeclared\x12\x17\n" +
+	"\adry_run\x18\a \x01(\bR\x06dryRun\"i\n" +
 	"\x10SetQueueResponse\x12'\n" +
 	"\x05queue\x18\x01 \x01(\v2\x11.rowlock.v1.QueueR\x05queue\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
@@ -2689,11 +2751,12 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\x12PurgeQueueResponse\x12\x14\n" +
 	"\x05tasks\x18\x01 \x01(\x04R\x05tasks\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed\"G\n" +
+	"\t_replayed\"[\n" +
 	"\x12DeleteQueueRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"n\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04etag\x18\x03 \x01(\tR\x04etag\"n\n" +
 	"\x13DeleteQueueResponse\x12\x1f\n" +
 	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01\x12\x1d\n" +
 	"\awarning\x18\x02 \x01(\tH\x01R\awarning\x88\x01\x01B\v\n" +
@@ -2849,7 +2912,8 @@ var file_rpc_rowlockv1_queue_proto_goTypes = []any{
 	(*Backoff)(nil),                // 36: rowlock.v1.Backoff
 	(*timestamppb.Timestamp)(nil),  // 37: google.protobuf.Timestamp
 	(*QueueHealth)(nil),            // 38: rowlock.v1.QueueHealth
-	(*Lag)(nil),                    // 39: rowlock.v1.Lag
+	(*Declaration)(nil),            // 39: rowlock.v1.Declaration
+	(*Lag)(nil),                    // 40: rowlock.v1.Lag
 }
 var file_rpc_rowlockv1_queue_proto_depIdxs = []int32{
 	36, // 0: rowlock.v1.QueueSettings.backoff:type_name -> rowlock.v1.Backoff
@@ -2862,60 +2926,62 @@ var file_rpc_rowlockv1_queue_proto_depIdxs = []int32{
 	2,  // 7: rowlock.v1.Queue.settings:type_name -> rowlock.v1.QueueSettings
 	5,  // 8: rowlock.v1.Queue.open_breakers:type_name -> rowlock.v1.OpenBreakers
 	38, // 9: rowlock.v1.Queue.health:type_name -> rowlock.v1.QueueHealth
-	6,  // 10: rowlock.v1.OpenBreakers.first:type_name -> rowlock.v1.Breaker
-	23, // 11: rowlock.v1.Breaker.target:type_name -> rowlock.v1.HoldTarget
-	37, // 12: rowlock.v1.Breaker.opened_at:type_name -> google.protobuf.Timestamp
-	37, // 13: rowlock.v1.Breaker.next_probe_at:type_name -> google.protobuf.Timestamp
-	4,  // 14: rowlock.v1.ListQueuesResponse.queues:type_name -> rowlock.v1.Queue
-	39, // 15: rowlock.v1.ListQueuesResponse.lag:type_name -> rowlock.v1.Lag
-	4,  // 16: rowlock.v1.GetQueueResponse.queue:type_name -> rowlock.v1.Queue
-	39, // 17: rowlock.v1.GetQueueResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 18: rowlock.v1.SetQueueRequest.settings:type_name -> rowlock.v1.QueueSettings
-	4,  // 19: rowlock.v1.SetQueueResponse.queue:type_name -> rowlock.v1.Queue
-	23, // 20: rowlock.v1.Hold.target:type_name -> rowlock.v1.HoldTarget
-	37, // 21: rowlock.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	37, // 22: rowlock.v1.Hold.set_at:type_name -> google.protobuf.Timestamp
-	23, // 23: rowlock.v1.HoldTasksRequest.target:type_name -> rowlock.v1.HoldTarget
-	24, // 24: rowlock.v1.HoldTasksResponse.hold:type_name -> rowlock.v1.Hold
-	23, // 25: rowlock.v1.LiftHoldRequest.target:type_name -> rowlock.v1.HoldTarget
-	3,  // 26: rowlock.v1.KeyLimits.rate:type_name -> rowlock.v1.Rate
-	29, // 27: rowlock.v1.SetKeyLimitsRequest.keys:type_name -> rowlock.v1.KeyLimits
-	3,  // 28: rowlock.v1.FairKey.rate:type_name -> rowlock.v1.Rate
-	24, // 29: rowlock.v1.FairKey.hold:type_name -> rowlock.v1.Hold
-	6,  // 30: rowlock.v1.FairKey.breaker:type_name -> rowlock.v1.Breaker
-	32, // 31: rowlock.v1.ListKeysResponse.keys:type_name -> rowlock.v1.FairKey
-	39, // 32: rowlock.v1.ListKeysResponse.lag:type_name -> rowlock.v1.Lag
-	24, // 33: rowlock.v1.ListKeysResponse.holds:type_name -> rowlock.v1.Hold
-	6,  // 34: rowlock.v1.ListKeysResponse.breakers:type_name -> rowlock.v1.Breaker
-	7,  // 35: rowlock.v1.QueueService.ListQueues:input_type -> rowlock.v1.ListQueuesRequest
-	9,  // 36: rowlock.v1.QueueService.GetQueue:input_type -> rowlock.v1.GetQueueRequest
-	11, // 37: rowlock.v1.QueueService.SetQueue:input_type -> rowlock.v1.SetQueueRequest
-	13, // 38: rowlock.v1.QueueService.PauseQueue:input_type -> rowlock.v1.PauseQueueRequest
-	15, // 39: rowlock.v1.QueueService.ResumeQueue:input_type -> rowlock.v1.ResumeQueueRequest
-	17, // 40: rowlock.v1.QueueService.DrainQueue:input_type -> rowlock.v1.DrainQueueRequest
-	19, // 41: rowlock.v1.QueueService.PurgeQueue:input_type -> rowlock.v1.PurgeQueueRequest
-	21, // 42: rowlock.v1.QueueService.DeleteQueue:input_type -> rowlock.v1.DeleteQueueRequest
-	25, // 43: rowlock.v1.QueueService.HoldTasks:input_type -> rowlock.v1.HoldTasksRequest
-	27, // 44: rowlock.v1.QueueService.LiftHold:input_type -> rowlock.v1.LiftHoldRequest
-	30, // 45: rowlock.v1.QueueService.SetKeyLimits:input_type -> rowlock.v1.SetKeyLimitsRequest
-	33, // 46: rowlock.v1.QueueService.ListKeys:input_type -> rowlock.v1.ListKeysRequest
-	8,  // 47: rowlock.v1.QueueService.ListQueues:output_type -> rowlock.v1.ListQueuesResponse
-	10, // 48: rowlock.v1.QueueService.GetQueue:output_type -> rowlock.v1.GetQueueResponse
-	12, // 49: rowlock.v1.QueueService.SetQueue:output_type -> rowlock.v1.SetQueueResponse
-	14, // 50: rowlock.v1.QueueService.PauseQueue:output_type -> rowlock.v1.PauseQueueResponse
-	16, // 51: rowlock.v1.QueueService.ResumeQueue:output_type -> rowlock.v1.ResumeQueueResponse
-	18, // 52: rowlock.v1.QueueService.DrainQueue:output_type -> rowlock.v1.DrainQueueResponse
-	20, // 53: rowlock.v1.QueueService.PurgeQueue:output_type -> rowlock.v1.PurgeQueueResponse
-	22, // 54: rowlock.v1.QueueService.DeleteQueue:output_type -> rowlock.v1.DeleteQueueResponse
-	26, // 55: rowlock.v1.QueueService.HoldTasks:output_type -> rowlock.v1.HoldTasksResponse
-	28, // 56: rowlock.v1.QueueService.LiftHold:output_type -> rowlock.v1.LiftHoldResponse
-	31, // 57: rowlock.v1.QueueService.SetKeyLimits:output_type -> rowlock.v1.SetKeyLimitsResponse
-	34, // 58: rowlock.v1.QueueService.ListKeys:output_type -> rowlock.v1.ListKeysResponse
-	47, // [47:59] is the sub-list for method output_type
-	35, // [35:47] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	39, // 10: rowlock.v1.Queue.declared:type_name -> rowlock.v1.Declaration
+	6,  // 11: rowlock.v1.OpenBreakers.first:type_name -> rowlock.v1.Breaker
+	23, // 12: rowlock.v1.Breaker.target:type_name -> rowlock.v1.HoldTarget
+	37, // 13: rowlock.v1.Breaker.opened_at:type_name -> google.protobuf.Timestamp
+	37, // 14: rowlock.v1.Breaker.next_probe_at:type_name -> google.protobuf.Timestamp
+	4,  // 15: rowlock.v1.ListQueuesResponse.queues:type_name -> rowlock.v1.Queue
+	40, // 16: rowlock.v1.ListQueuesResponse.lag:type_name -> rowlock.v1.Lag
+	4,  // 17: rowlock.v1.GetQueueResponse.queue:type_name -> rowlock.v1.Queue
+	40, // 18: rowlock.v1.GetQueueResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 19: rowlock.v1.SetQueueRequest.settings:type_name -> rowlock.v1.QueueSettings
+	39, // 20: rowlock.v1.SetQueueRequest.declared:type_name -> rowlock.v1.Declaration
+	4,  // 21: rowlock.v1.SetQueueResponse.queue:type_name -> rowlock.v1.Queue
+	23, // 22: rowlock.v1.Hold.target:type_name -> rowlock.v1.HoldTarget
+	37, // 23: rowlock.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	37, // 24: rowlock.v1.Hold.set_at:type_name -> google.protobuf.Timestamp
+	23, // 25: rowlock.v1.HoldTasksRequest.target:type_name -> rowlock.v1.HoldTarget
+	24, // 26: rowlock.v1.HoldTasksResponse.hold:type_name -> rowlock.v1.Hold
+	23, // 27: rowlock.v1.LiftHoldRequest.target:type_name -> rowlock.v1.HoldTarget
+	3,  // 28: rowlock.v1.KeyLimits.rate:type_name -> rowlock.v1.Rate
+	29, // 29: rowlock.v1.SetKeyLimitsRequest.keys:type_name -> rowlock.v1.KeyLimits
+	3,  // 30: rowlock.v1.FairKey.rate:type_name -> rowlock.v1.Rate
+	24, // 31: rowlock.v1.FairKey.hold:type_name -> rowlock.v1.Hold
+	6,  // 32: rowlock.v1.FairKey.breaker:type_name -> rowlock.v1.Breaker
+	32, // 33: rowlock.v1.ListKeysResponse.keys:type_name -> rowlock.v1.FairKey
+	40, // 34: rowlock.v1.ListKeysResponse.lag:type_name -> rowlock.v1.Lag
+	24, // 35: rowlock.v1.ListKeysResponse.holds:type_name -> rowlock.v1.Hold
+	6,  // 36: rowlock.v1.ListKeysResponse.breakers:type_name -> rowlock.v1.Breaker
+	7,  // 37: rowlock.v1.QueueService.ListQueues:input_type -> rowlock.v1.ListQueuesRequest
+	9,  // 38: rowlock.v1.QueueService.GetQueue:input_type -> rowlock.v1.GetQueueRequest
+	11, // 39: rowlock.v1.QueueService.SetQueue:input_type -> rowlock.v1.SetQueueRequest
+	13, // 40: rowlock.v1.QueueService.PauseQueue:input_type -> rowlock.v1.PauseQueueRequest
+	15, // 41: rowlock.v1.QueueService.ResumeQueue:input_type -> rowlock.v1.ResumeQueueRequest
+	17, // 42: rowlock.v1.QueueService.DrainQueue:input_type -> rowlock.v1.DrainQueueRequest
+	19, // 43: rowlock.v1.QueueService.PurgeQueue:input_type -> rowlock.v1.PurgeQueueRequest
+	21, // 44: rowlock.v1.QueueService.DeleteQueue:input_type -> rowlock.v1.DeleteQueueRequest
+	25, // 45: rowlock.v1.QueueService.HoldTasks:input_type -> rowlock.v1.HoldTasksRequest
+	27, // 46: rowlock.v1.QueueService.LiftHold:input_type -> rowlock.v1.LiftHoldRequest
+	30, // 47: rowlock.v1.QueueService.SetKeyLimits:input_type -> rowlock.v1.SetKeyLimitsRequest
+	33, // 48: rowlock.v1.QueueService.ListKeys:input_type -> rowlock.v1.ListKeysRequest
+	8,  // 49: rowlock.v1.QueueService.ListQueues:output_type -> rowlock.v1.ListQueuesResponse
+	10, // 50: rowlock.v1.QueueService.GetQueue:output_type -> rowlock.v1.GetQueueResponse
+	12, // 51: rowlock.v1.QueueService.SetQueue:output_type -> rowlock.v1.SetQueueResponse
+	14, // 52: rowlock.v1.QueueService.PauseQueue:output_type -> rowlock.v1.PauseQueueResponse
+	16, // 53: rowlock.v1.QueueService.ResumeQueue:output_type -> rowlock.v1.ResumeQueueResponse
+	18, // 54: rowlock.v1.QueueService.DrainQueue:output_type -> rowlock.v1.DrainQueueResponse
+	20, // 55: rowlock.v1.QueueService.PurgeQueue:output_type -> rowlock.v1.PurgeQueueResponse
+	22, // 56: rowlock.v1.QueueService.DeleteQueue:output_type -> rowlock.v1.DeleteQueueResponse
+	26, // 57: rowlock.v1.QueueService.HoldTasks:output_type -> rowlock.v1.HoldTasksResponse
+	28, // 58: rowlock.v1.QueueService.LiftHold:output_type -> rowlock.v1.LiftHoldResponse
+	31, // 59: rowlock.v1.QueueService.SetKeyLimits:output_type -> rowlock.v1.SetKeyLimitsResponse
+	34, // 60: rowlock.v1.QueueService.ListKeys:output_type -> rowlock.v1.ListKeysResponse
+	49, // [49:61] is the sub-list for method output_type
+	37, // [37:49] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_queue_proto_init() }
@@ -2923,6 +2989,7 @@ func file_rpc_rowlockv1_queue_proto_init() {
 	if File_rpc_rowlockv1_queue_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_declaration_proto_init()
 	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_queue_proto_msgTypes[0].OneofWrappers = []any{}

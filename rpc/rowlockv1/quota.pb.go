@@ -37,13 +37,17 @@ type Quota struct {
 	Refusing []string `protobuf:"bytes,6,rep,name=refusing,proto3" json:"refusing,omitempty"`
 	// The quota is so far exceeded that its tasks take turns to run steps.
 	StepsTakeTurns bool `protobuf:"varint,7,opt,name=steps_take_turns,json=stepsTakeTurns,proto3" json:"steps_take_turns,omitempty"`
-	// The tool that maintains the quota, such as a Helm release. It may undo other changes.
+	// The owner of the configuration file that declares the quota, or another tool that maintains it.
 	ManagedBy string `protobuf:"bytes,8,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"`
 	// The bytes of use.memory_bytes, by what uses them: tasks, dead_letters, unique_windows, sessions, queues, schedules and
 	// workflows_and_batches.
 	MemoryParts map[string]uint64 `protobuf:"bytes,9,rep,name=memory_parts,json=memoryParts,proto3" json:"memory_parts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The bytes of use.payload_bytes, by what uses them: tasks and dead_letters.
-	PayloadParts  map[string]uint64 `protobuf:"bytes,10,rep,name=payload_parts,json=payloadParts,proto3" json:"payload_parts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	PayloadParts map[string]uint64 `protobuf:"bytes,10,rep,name=payload_parts,json=payloadParts,proto3" json:"payload_parts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// A digest of limits and declared. The use does not change it.
+	Etag *string `protobuf:"bytes,11,opt,name=etag,proto3,oneof" json:"etag,omitempty"`
+	// Set if managed_by is, which is its owner.
+	Declared      *Declaration `protobuf:"bytes,12,opt,name=declared,proto3,oneof" json:"declared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -144,6 +148,20 @@ func (x *Quota) GetMemoryParts() map[string]uint64 {
 func (x *Quota) GetPayloadParts() map[string]uint64 {
 	if x != nil {
 		return x.PayloadParts
+	}
+	return nil
+}
+
+func (x *Quota) GetEtag() string {
+	if x != nil && x.Etag != nil {
+		return *x.Etag
+	}
+	return ""
+}
+
+func (x *Quota) GetDeclared() *Declaration {
+	if x != nil {
+		return x.Declared
 	}
 	return nil
 }
@@ -323,7 +341,14 @@ type SetQuotaRequest struct {
 	// The names of the limits to change. If empty, all non-zero limits are changed. A named limit that is unset becomes unlimited.
 	Fields []string `protobuf:"bytes,3,rep,name=fields,proto3" json:"fields,omitempty"`
 	// Changes Quota.managed_by if it is present. Up to 200 letters, digits and the characters ._:/-
-	ManagedBy     *string `protobuf:"bytes,4,opt,name=managed_by,json=managedBy,proto3,oneof" json:"managed_by,omitempty"`
+	ManagedBy *string `protobuf:"bytes,4,opt,name=managed_by,json=managedBy,proto3,oneof" json:"managed_by,omitempty"`
+	// Fail with changed_meanwhile unless the quota has this etag, or the request would change nothing. "none" requires that it does not
+	// exist. If it is empty, the request is unconditional.
+	Etag string `protobuf:"bytes,5,opt,name=etag,proto3" json:"etag,omitempty"`
+	// Replaces the quota's declaration if it is present. One without an owner removes it. It cannot be combined with managed_by.
+	Declared *Declaration `protobuf:"bytes,6,opt,name=declared,proto3" json:"declared,omitempty"`
+	// Validate the request and change nothing. The response has only the pattern, and the limits and declaration that the quota would get.
+	DryRun        bool `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -384,6 +409,27 @@ func (x *SetQuotaRequest) GetManagedBy() string {
 		return *x.ManagedBy
 	}
 	return ""
+}
+
+func (x *SetQuotaRequest) GetEtag() string {
+	if x != nil {
+		return x.Etag
+	}
+	return ""
+}
+
+func (x *SetQuotaRequest) GetDeclared() *Declaration {
+	if x != nil {
+		return x.Declared
+	}
+	return nil
+}
+
+func (x *SetQuotaRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
 }
 
 type SetQuotaResponse struct {
@@ -667,9 +713,11 @@ func (x *ListQuotasResponse) GetLag() *Lag {
 }
 
 type DeleteQuotaRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pattern       string                 `protobuf:"bytes,1,opt,name=pattern,proto3" json:"pattern,omitempty"`
-	RequestId     string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Pattern   string                 `protobuf:"bytes,1,opt,name=pattern,proto3" json:"pattern,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// If it is set, fail with changed_meanwhile unless the quota has this etag.
+	Etag          string `protobuf:"bytes,3,opt,name=etag,proto3" json:"etag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -714,6 +762,13 @@ func (x *DeleteQuotaRequest) GetPattern() string {
 func (x *DeleteQuotaRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *DeleteQuotaRequest) GetEtag() string {
+	if x != nil {
+		return x.Etag
 	}
 	return ""
 }
@@ -768,7 +823,7 @@ var File_rpc_rowlockv1_quota_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_quota_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/quota.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rpc/rowlockv1/queue.proto\x1a\x18rpc/rowlockv1/task.proto\"\xc6\x04\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1frpc/rowlockv1/declaration.proto\x1a\x19rpc/rowlockv1/queue.proto\x1a\x18rpc/rowlockv1/task.proto\"\xaf\x05\n" +
 	"\x05Quota\x12\x18\n" +
 	"\apattern\x18\x01 \x01(\tR\apattern\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.rowlock.v1.QuotaLimitsR\x06limits\x12&\n" +
@@ -782,13 +837,17 @@ const file_rpc_rowlockv1_quota_proto_rawDesc = "" +
 	"managed_by\x18\b \x01(\tR\tmanagedBy\x12E\n" +
 	"\fmemory_parts\x18\t \x03(\v2\".rowlock.v1.Quota.MemoryPartsEntryR\vmemoryParts\x12H\n" +
 	"\rpayload_parts\x18\n" +
-	" \x03(\v2#.rowlock.v1.Quota.PayloadPartsEntryR\fpayloadParts\x1a>\n" +
+	" \x03(\v2#.rowlock.v1.Quota.PayloadPartsEntryR\fpayloadParts\x12\x17\n" +
+	"\x04etag\x18\v \x01(\tH\x00R\x04etag\x88\x01\x01\x128\n" +
+	"\bdeclared\x18\f \x01(\v2\x17.rowlock.v1.DeclarationH\x01R\bdeclared\x88\x01\x01\x1a>\n" +
 	"\x10MemoryPartsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a?\n" +
 	"\x11PayloadPartsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd6\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\a\n" +
+	"\x05_etagB\v\n" +
+	"\t_declared\"\xd6\x01\n" +
 	"\vQuotaLimits\x12!\n" +
 	"\fmemory_bytes\x18\x01 \x01(\x04R\vmemoryBytes\x12#\n" +
 	"\rpayload_bytes\x18\x02 \x01(\x04R\fpayloadBytes\x12#\n" +
@@ -801,13 +860,16 @@ const file_rpc_rowlockv1_quota_proto_rawDesc = "" +
 	"\rpayload_bytes\x18\x02 \x01(\x04R\fpayloadBytes\x12#\n" +
 	"\rhistory_bytes\x18\x03 \x01(\x04R\fhistoryBytes\x12\x16\n" +
 	"\x06queues\x18\x04 \x01(\x04R\x06queues\x12\x1c\n" +
-	"\tschedules\x18\x05 \x01(\x04R\tschedules\"\xa7\x01\n" +
+	"\tschedules\x18\x05 \x01(\x04R\tschedules\"\x89\x02\n" +
 	"\x0fSetQuotaRequest\x12\x18\n" +
 	"\apattern\x18\x01 \x01(\tR\apattern\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.rowlock.v1.QuotaLimitsR\x06limits\x12\x16\n" +
 	"\x06fields\x18\x03 \x03(\tR\x06fields\x12\"\n" +
 	"\n" +
-	"managed_by\x18\x04 \x01(\tH\x00R\tmanagedBy\x88\x01\x01B\r\n" +
+	"managed_by\x18\x04 \x01(\tH\x00R\tmanagedBy\x88\x01\x01\x12\x12\n" +
+	"\x04etag\x18\x05 \x01(\tR\x04etag\x123\n" +
+	"\bdeclared\x18\x06 \x01(\v2\x17.rowlock.v1.DeclarationR\bdeclared\x12\x17\n" +
+	"\adry_run\x18\a \x01(\bR\x06dryRunB\r\n" +
 	"\v_managed_by\";\n" +
 	"\x10SetQuotaResponse\x12'\n" +
 	"\x05quota\x18\x01 \x01(\v2\x11.rowlock.v1.QuotaR\x05quota\"A\n" +
@@ -826,11 +888,12 @@ const file_rpc_rowlockv1_quota_proto_rawDesc = "" +
 	"\x06quotas\x18\x01 \x03(\v2\x11.rowlock.v1.QuotaR\x06quotas\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
 	"nextCursor\x12!\n" +
-	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"M\n" +
+	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"a\n" +
 	"\x12DeleteQuotaRequest\x12\x18\n" +
 	"\apattern\x18\x01 \x01(\tR\apattern\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"C\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04etag\x18\x03 \x01(\tR\x04etag\"C\n" +
 	"\x13DeleteQuotaResponse\x12\x1f\n" +
 	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
 	"\t_replayed2\xb9\x02\n" +
@@ -869,8 +932,9 @@ var file_rpc_rowlockv1_quota_proto_goTypes = []any{
 	nil,                           // 11: rowlock.v1.Quota.MemoryPartsEntry
 	nil,                           // 12: rowlock.v1.Quota.PayloadPartsEntry
 	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
-	(*Rate)(nil),                  // 14: rowlock.v1.Rate
-	(*Lag)(nil),                   // 15: rowlock.v1.Lag
+	(*Declaration)(nil),           // 14: rowlock.v1.Declaration
+	(*Rate)(nil),                  // 15: rowlock.v1.Rate
+	(*Lag)(nil),                   // 16: rowlock.v1.Lag
 }
 var file_rpc_rowlockv1_quota_proto_depIdxs = []int32{
 	1,  // 0: rowlock.v1.Quota.limits:type_name -> rowlock.v1.QuotaLimits
@@ -878,26 +942,28 @@ var file_rpc_rowlockv1_quota_proto_depIdxs = []int32{
 	13, // 2: rowlock.v1.Quota.changed_at:type_name -> google.protobuf.Timestamp
 	11, // 3: rowlock.v1.Quota.memory_parts:type_name -> rowlock.v1.Quota.MemoryPartsEntry
 	12, // 4: rowlock.v1.Quota.payload_parts:type_name -> rowlock.v1.Quota.PayloadPartsEntry
-	14, // 5: rowlock.v1.QuotaLimits.rate:type_name -> rowlock.v1.Rate
-	1,  // 6: rowlock.v1.SetQuotaRequest.limits:type_name -> rowlock.v1.QuotaLimits
-	0,  // 7: rowlock.v1.SetQuotaResponse.quota:type_name -> rowlock.v1.Quota
-	0,  // 8: rowlock.v1.GetQuotaResponse.quota:type_name -> rowlock.v1.Quota
-	15, // 9: rowlock.v1.GetQuotaResponse.lag:type_name -> rowlock.v1.Lag
-	0,  // 10: rowlock.v1.ListQuotasResponse.quotas:type_name -> rowlock.v1.Quota
-	15, // 11: rowlock.v1.ListQuotasResponse.lag:type_name -> rowlock.v1.Lag
-	3,  // 12: rowlock.v1.QuotaService.SetQuota:input_type -> rowlock.v1.SetQuotaRequest
-	5,  // 13: rowlock.v1.QuotaService.GetQuota:input_type -> rowlock.v1.GetQuotaRequest
-	7,  // 14: rowlock.v1.QuotaService.ListQuotas:input_type -> rowlock.v1.ListQuotasRequest
-	9,  // 15: rowlock.v1.QuotaService.DeleteQuota:input_type -> rowlock.v1.DeleteQuotaRequest
-	4,  // 16: rowlock.v1.QuotaService.SetQuota:output_type -> rowlock.v1.SetQuotaResponse
-	6,  // 17: rowlock.v1.QuotaService.GetQuota:output_type -> rowlock.v1.GetQuotaResponse
-	8,  // 18: rowlock.v1.QuotaService.ListQuotas:output_type -> rowlock.v1.ListQuotasResponse
-	10, // 19: rowlock.v1.QuotaService.DeleteQuota:output_type -> rowlock.v1.DeleteQuotaResponse
-	16, // [16:20] is the sub-list for method output_type
-	12, // [12:16] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	14, // 5: rowlock.v1.Quota.declared:type_name -> rowlock.v1.Declaration
+	15, // 6: rowlock.v1.QuotaLimits.rate:type_name -> rowlock.v1.Rate
+	1,  // 7: rowlock.v1.SetQuotaRequest.limits:type_name -> rowlock.v1.QuotaLimits
+	14, // 8: rowlock.v1.SetQuotaRequest.declared:type_name -> rowlock.v1.Declaration
+	0,  // 9: rowlock.v1.SetQuotaResponse.quota:type_name -> rowlock.v1.Quota
+	0,  // 10: rowlock.v1.GetQuotaResponse.quota:type_name -> rowlock.v1.Quota
+	16, // 11: rowlock.v1.GetQuotaResponse.lag:type_name -> rowlock.v1.Lag
+	0,  // 12: rowlock.v1.ListQuotasResponse.quotas:type_name -> rowlock.v1.Quota
+	16, // 13: rowlock.v1.ListQuotasResponse.lag:type_name -> rowlock.v1.Lag
+	3,  // 14: rowlock.v1.QuotaService.SetQuota:input_type -> rowlock.v1.SetQuotaRequest
+	5,  // 15: rowlock.v1.QuotaService.GetQuota:input_type -> rowlock.v1.GetQuotaRequest
+	7,  // 16: rowlock.v1.QuotaService.ListQuotas:input_type -> rowlock.v1.ListQuotasRequest
+	9,  // 17: rowlock.v1.QuotaService.DeleteQuota:input_type -> rowlock.v1.DeleteQuotaRequest
+	4,  // 18: rowlock.v1.QuotaService.SetQuota:output_type -> rowlock.v1.SetQuotaResponse
+	6,  // 19: rowlock.v1.QuotaService.GetQuota:output_type -> rowlock.v1.GetQuotaResponse
+	8,  // 20: rowlock.v1.QuotaService.ListQuotas:output_type -> rowlock.v1.ListQuotasResponse
+	10, // 21: rowlock.v1.QuotaService.DeleteQuota:output_type -> rowlock.v1.DeleteQuotaResponse
+	18, // [18:22] is the sub-list for method output_type
+	14, // [14:18] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_quota_proto_init() }
@@ -905,8 +971,10 @@ func file_rpc_rowlockv1_quota_proto_init() {
 	if File_rpc_rowlockv1_quota_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_declaration_proto_init()
 	file_rpc_rowlockv1_queue_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
+	file_rpc_rowlockv1_quota_proto_msgTypes[0].OneofWrappers = []any{}
 	file_rpc_rowlockv1_quota_proto_msgTypes[3].OneofWrappers = []any{}
 	file_rpc_rowlockv1_quota_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}

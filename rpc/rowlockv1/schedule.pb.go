@@ -343,7 +343,7 @@ type Schedule struct {
 	// The minimum number of ticks kept in the history.
 	HistoryTicks uint32 `protobuf:"varint,6,opt,name=history_ticks,json=historyTicks,proto3" json:"history_ticks,omitempty"`
 	Paused       bool   `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
-	// Increases with each put.
+	// Increases with each put that changes the definition. To make a put conditional, use etag.
 	Revision uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The nominal time of the next tick. Unset if there is none.
 	NextAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=next_at,json=nextAt,proto3" json:"next_at,omitempty"`
@@ -357,7 +357,7 @@ type Schedule struct {
 	LiveTaskIds []string               `protobuf:"bytes,13,rep,name=live_task_ids,json=liveTaskIds,proto3" json:"live_task_ids,omitempty"`
 	CreatedAt   *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	UpdatedAt   *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
-	// The total number of live_task_ids, live_workflow_ids and live_batch_ids.
+	// The number of unfinished runs, in which a workflow or batch counts once. Unlike their IDs, it is also set in lists.
 	LiveTasks uint32 `protobuf:"varint,16,opt,name=live_tasks,json=liveTasks,proto3" json:"live_tasks,omitempty"`
 	// Stop after this many ticks have enqueued a task; 0 is unlimited.
 	MaxRuns uint32 `protobuf:"varint,17,opt,name=max_runs,json=maxRuns,proto3" json:"max_runs,omitempty"`
@@ -387,8 +387,13 @@ type Schedule struct {
 	// The deadline of the next run: deadline_seconds, or else the default, which begins when the tick fires and includes the task's delay.
 	// Omitted in lists and in the response to a dry run.
 	EffectiveDeadlineSeconds float64 `protobuf:"fixed64,42,opt,name=effective_deadline_seconds,json=effectiveDeadlineSeconds,proto3" json:"effective_deadline_seconds,omitempty"`
-	unknownFields            protoimpl.UnknownFields
-	sizeCache                protoimpl.SizeCache
+	// A digest of everything that a put can change, including paused. Ticks do not change it. Omitted wherever payloads are, and in the
+	// response to a dry run.
+	Etag *string `protobuf:"bytes,43,opt,name=etag,proto3,oneof" json:"etag,omitempty"`
+	// Set if a configuration file declares the schedule. Lists have only its owner.
+	Declared      *Declaration `protobuf:"bytes,44,opt,name=declared,proto3,oneof" json:"declared,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Schedule) Reset() {
@@ -629,6 +634,20 @@ func (x *Schedule) GetEffectiveDeadlineSeconds() float64 {
 		return x.EffectiveDeadlineSeconds
 	}
 	return 0
+}
+
+func (x *Schedule) GetEtag() string {
+	if x != nil && x.Etag != nil {
+		return *x.Etag
+	}
+	return ""
+}
+
+func (x *Schedule) GetDeclared() *Declaration {
+	if x != nil {
+		return x.Declared
+	}
+	return nil
 }
 
 // ScheduledWorkflow is a workflow that each tick enqueues atomically, like EnqueueGraph.
@@ -928,7 +947,8 @@ type PutScheduleRequest struct {
 	MaxRuns uint32 `protobuf:"varint,10,opt,name=max_runs,json=maxRuns,proto3" json:"max_runs,omitempty"`
 	// Stop after this many consecutive dead letters; 0 is unlimited.
 	MaxFailures uint32 `protobuf:"varint,11,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`
-	// An alternative to the fields above other than name, request_id and dry_run: a schedule as returned by GetSchedule.
+	// An alternative to the fields above other than name, request_id and dry_run: a schedule as returned by GetSchedule. Its etag and
+	// declared apply too, unless it has another name.
 	Schedule *Schedule `protobuf:"bytes,12,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// Set exactly one of task, workflow and batch.
 	Workflow *ScheduledWorkflow `protobuf:"bytes,13,opt,name=workflow,proto3" json:"workflow,omitempty"`
@@ -940,6 +960,11 @@ type PutScheduleRequest struct {
 	// If the schedule does not exist and all its ticks are in the past, store nothing and return a warning instead of an error. Over HTTP,
 	// pass it in the query.
 	SkipIfEnded bool `protobuf:"varint,15,opt,name=skip_if_ended,json=skipIfEnded,proto3" json:"skip_if_ended,omitempty"`
+	// Fail with changed_meanwhile unless the schedule has this etag, or the put would change nothing. "none" requires that it does not
+	// exist. If it is empty, the put is unconditional.
+	Etag string `protobuf:"bytes,43,opt,name=etag,proto3" json:"etag,omitempty"`
+	// A put without it removes the schedule's declaration. To edit a schedule, send back the one that you read.
+	Declared *Declaration `protobuf:"bytes,44,opt,name=declared,proto3" json:"declared,omitempty"`
 	// The remaining Schedule fields are accepted and ignored, so that a schedule can be read and put back unchanged.
 	Revision                 uint64                   `protobuf:"varint,20,opt,name=revision,proto3" json:"revision,omitempty"`
 	NextAt                   *timestamppb.Timestamp   `protobuf:"bytes,21,opt,name=next_at,json=nextAt,proto3" json:"next_at,omitempty"`
@@ -1102,6 +1127,20 @@ func (x *PutScheduleRequest) GetSkipIfEnded() bool {
 		return x.SkipIfEnded
 	}
 	return false
+}
+
+func (x *PutScheduleRequest) GetEtag() string {
+	if x != nil {
+		return x.Etag
+	}
+	return ""
+}
+
+func (x *PutScheduleRequest) GetDeclared() *Declaration {
+	if x != nil {
+		return x.Declared
+	}
+	return nil
 }
 
 func (x *PutScheduleRequest) GetRevision() uint64 {
@@ -1411,7 +1450,11 @@ type ListSchedulesRequest struct {
 	// Return only schedules whose health is unhealthy.
 	Unhealthy bool `protobuf:"varint,5,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	// Return only paused schedules.
-	Paused        bool `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`
+	Paused bool `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`
+	// Return only the schedules that this owner declares. If it is present but empty, return those without an owner.
+	Owner *string `protobuf:"bytes,7,opt,name=owner,proto3,oneof" json:"owner,omitempty"`
+	// Return each schedule's whole definition, with its payloads, etag and declaration, and without its health, description and progress.
+	Definitions   bool `protobuf:"varint,8,opt,name=definitions,proto3" json:"definitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1484,6 +1527,20 @@ func (x *ListSchedulesRequest) GetUnhealthy() bool {
 func (x *ListSchedulesRequest) GetPaused() bool {
 	if x != nil {
 		return x.Paused
+	}
+	return false
+}
+
+func (x *ListSchedulesRequest) GetOwner() string {
+	if x != nil && x.Owner != nil {
+		return *x.Owner
+	}
+	return ""
+}
+
+func (x *ListSchedulesRequest) GetDefinitions() bool {
+	if x != nil {
+		return x.Definitions
 	}
 	return false
 }
@@ -2498,9 +2555,11 @@ func (x *ListScheduleHistoryResponse) GetLag() *Lag {
 }
 
 type DeleteScheduleRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	RequestId     string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// If it is set, fail with changed_meanwhile unless the schedule has this etag.
+	Etag          string `protobuf:"bytes,3,opt,name=etag,proto3" json:"etag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2545,6 +2604,13 @@ func (x *DeleteScheduleRequest) GetName() string {
 func (x *DeleteScheduleRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *DeleteScheduleRequest) GetEtag() string {
+	if x != nil {
+		return x.Etag
 	}
 	return ""
 }
@@ -2599,7 +2665,7 @@ var File_rpc_rowlockv1_schedule_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\n" +
 	"\x1crpc/rowlockv1/schedule.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xdc\x01\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1frpc/rowlockv1/declaration.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xdc\x01\n" +
 	"\fScheduleSpec\x12\x1e\n" +
 	"\n" +
 	"expression\x18\x01 \x01(\tR\n" +
@@ -2624,7 +2690,7 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\tterminate\x10\x03\x12\n" +
 	"\n" +
 	"\x06cancel\x10\x04\x12\x13\n" +
-	"\x0freplace_waiting\x10\x05\"\x81\n" +
+	"\x0freplace_waiting\x10\x05\"\xea\n" +
 	"\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
@@ -2661,8 +2727,12 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\vdescription\x18\x1f \x01(\tR\vdescription\x12)\n" +
 	"\x10deadline_seconds\x18( \x01(\x01R\x0fdeadlineSeconds\x122\n" +
 	"\x06health\x18) \x01(\v2\x1a.rowlock.v1.ScheduleHealthR\x06health\x12<\n" +
-	"\x1aeffective_deadline_seconds\x18* \x01(\x01R\x18effectiveDeadlineSecondsB\v\n" +
-	"\t_redacted\"R\n" +
+	"\x1aeffective_deadline_seconds\x18* \x01(\x01R\x18effectiveDeadlineSeconds\x12\x17\n" +
+	"\x04etag\x18+ \x01(\tH\x01R\x04etag\x88\x01\x01\x128\n" +
+	"\bdeclared\x18, \x01(\v2\x17.rowlock.v1.DeclarationH\x02R\bdeclared\x88\x01\x01B\v\n" +
+	"\t_redactedB\a\n" +
+	"\x05_etagB\v\n" +
+	"\t_declared\"R\n" +
 	"\x11ScheduledWorkflow\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
 	"\x05tasks\x18\x02 \x03(\v2\x13.rowlock.v1.NewTaskR\x05tasks\"\xe9\x01\n" +
@@ -2690,8 +2760,7 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"workflowId\x12\x19\n" +
 	"\bbatch_id\x18\v \x01(\tR\abatchId\x12&\n" +
 	"\freplaced_run\x18\f \x01(\bH\x00R\vreplacedRun\x88\x01\x01B\x0f\n" +
-	"\r_replaced_run\"\xeb\n" +
-	"\n" +
+	"\r_replaced_run\"\xb4\v\n" +
 	"\x12PutScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x04spec\x18\x02 \x01(\v2\x18.rowlock.v1.ScheduleSpecR\x04spec\x12'\n" +
@@ -2710,7 +2779,9 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\bworkflow\x18\r \x01(\v2\x1d.rowlock.v1.ScheduledWorkflowR\bworkflow\x120\n" +
 	"\x05batch\x18\x0e \x01(\v2\x1a.rowlock.v1.ScheduledBatchR\x05batch\x12)\n" +
 	"\x10deadline_seconds\x18( \x01(\x01R\x0fdeadlineSeconds\x12\"\n" +
-	"\rskip_if_ended\x18\x0f \x01(\bR\vskipIfEnded\x12\x1a\n" +
+	"\rskip_if_ended\x18\x0f \x01(\bR\vskipIfEnded\x12\x12\n" +
+	"\x04etag\x18+ \x01(\tR\x04etag\x123\n" +
+	"\bdeclared\x18, \x01(\v2\x17.rowlock.v1.DeclarationR\bdeclared\x12\x1a\n" +
 	"\brevision\x18\x14 \x01(\x04R\brevision\x123\n" +
 	"\anext_at\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\x06nextAt\x12:\n" +
 	"\vnext_due_at\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\tnextDueAt\x129\n" +
@@ -2745,14 +2816,17 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x05stale\x18\x02 \x01(\bR\x05stale\"j\n" +
 	"\x13GetScheduleResponse\x120\n" +
 	"\bschedule\x18\x01 \x01(\v2\x14.rowlock.v1.ScheduleR\bschedule\x12!\n" +
-	"\x03lag\x18\x02 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"\xa8\x01\n" +
+	"\x03lag\x18\x02 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"\xef\x01\n" +
 	"\x14ListSchedulesRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x14\n" +
 	"\x05stale\x18\x03 \x01(\bR\x05stale\x12\x16\n" +
 	"\x06prefix\x18\x04 \x01(\tR\x06prefix\x12\x1c\n" +
 	"\tunhealthy\x18\x05 \x01(\bR\tunhealthy\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\bR\x06paused\"\x8f\x01\n" +
+	"\x06paused\x18\x06 \x01(\bR\x06paused\x12\x19\n" +
+	"\x05owner\x18\a \x01(\tH\x00R\x05owner\x88\x01\x01\x12 \n" +
+	"\vdefinitions\x18\b \x01(\bR\vdefinitionsB\b\n" +
+	"\x06_owner\"\x8f\x01\n" +
 	"\x15ListSchedulesResponse\x122\n" +
 	"\tschedules\x18\x01 \x03(\v2\x14.rowlock.v1.ScheduleR\tschedules\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
@@ -2841,11 +2915,12 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x05ticks\x18\x01 \x03(\v2\x18.rowlock.v1.ScheduleTickR\x05ticks\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
 	"nextCursor\x12!\n" +
-	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"J\n" +
+	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"^\n" +
 	"\x15DeleteScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"F\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04etag\x18\x03 \x01(\tR\x04etag\"F\n" +
 	"\x16DeleteScheduleResponse\x12\x1f\n" +
 	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
 	"\t_replayed2\x9a\a\n" +
@@ -2910,8 +2985,9 @@ var file_rpc_rowlockv1_schedule_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),       // 31: google.protobuf.Timestamp
 	(*NewTask)(nil),                     // 32: rowlock.v1.NewTask
 	(*ScheduleHealth)(nil),              // 33: rowlock.v1.ScheduleHealth
-	(*Lag)(nil),                         // 34: rowlock.v1.Lag
-	(*Status)(nil),                      // 35: rowlock.v1.Status
+	(*Declaration)(nil),                 // 34: rowlock.v1.Declaration
+	(*Lag)(nil),                         // 35: rowlock.v1.Lag
+	(*Status)(nil),                      // 36: rowlock.v1.Status
 }
 var file_rpc_rowlockv1_schedule_proto_depIdxs = []int32{
 	31, // 0: rowlock.v1.ScheduleSpec.start_at:type_name -> google.protobuf.Timestamp
@@ -2930,68 +3006,70 @@ var file_rpc_rowlockv1_schedule_proto_depIdxs = []int32{
 	6,  // 13: rowlock.v1.Schedule.workflow:type_name -> rowlock.v1.ScheduledWorkflow
 	7,  // 14: rowlock.v1.Schedule.batch:type_name -> rowlock.v1.ScheduledBatch
 	33, // 15: rowlock.v1.Schedule.health:type_name -> rowlock.v1.ScheduleHealth
-	32, // 16: rowlock.v1.ScheduledWorkflow.tasks:type_name -> rowlock.v1.NewTask
-	32, // 17: rowlock.v1.ScheduledBatch.tasks:type_name -> rowlock.v1.NewTask
-	32, // 18: rowlock.v1.ScheduledBatch.on_success:type_name -> rowlock.v1.NewTask
-	32, // 19: rowlock.v1.ScheduledBatch.on_death:type_name -> rowlock.v1.NewTask
-	32, // 20: rowlock.v1.ScheduledBatch.on_complete:type_name -> rowlock.v1.NewTask
-	31, // 21: rowlock.v1.ScheduleTick.nominal_at:type_name -> google.protobuf.Timestamp
-	31, // 22: rowlock.v1.ScheduleTick.last_nominal_at:type_name -> google.protobuf.Timestamp
-	2,  // 23: rowlock.v1.PutScheduleRequest.spec:type_name -> rowlock.v1.ScheduleSpec
-	32, // 24: rowlock.v1.PutScheduleRequest.task:type_name -> rowlock.v1.NewTask
-	3,  // 25: rowlock.v1.PutScheduleRequest.misfire:type_name -> rowlock.v1.Misfire
-	1,  // 26: rowlock.v1.PutScheduleRequest.overlap:type_name -> rowlock.v1.Overlap.Policy
-	5,  // 27: rowlock.v1.PutScheduleRequest.schedule:type_name -> rowlock.v1.Schedule
-	6,  // 28: rowlock.v1.PutScheduleRequest.workflow:type_name -> rowlock.v1.ScheduledWorkflow
-	7,  // 29: rowlock.v1.PutScheduleRequest.batch:type_name -> rowlock.v1.ScheduledBatch
-	31, // 30: rowlock.v1.PutScheduleRequest.next_at:type_name -> google.protobuf.Timestamp
-	31, // 31: rowlock.v1.PutScheduleRequest.next_due_at:type_name -> google.protobuf.Timestamp
-	31, // 32: rowlock.v1.PutScheduleRequest.next_times:type_name -> google.protobuf.Timestamp
-	31, // 33: rowlock.v1.PutScheduleRequest.queued_at:type_name -> google.protobuf.Timestamp
-	31, // 34: rowlock.v1.PutScheduleRequest.created_at:type_name -> google.protobuf.Timestamp
-	31, // 35: rowlock.v1.PutScheduleRequest.updated_at:type_name -> google.protobuf.Timestamp
-	33, // 36: rowlock.v1.PutScheduleRequest.health:type_name -> rowlock.v1.ScheduleHealth
-	5,  // 37: rowlock.v1.PutScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
-	5,  // 38: rowlock.v1.GetScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
-	34, // 39: rowlock.v1.GetScheduleResponse.lag:type_name -> rowlock.v1.Lag
-	5,  // 40: rowlock.v1.ListSchedulesResponse.schedules:type_name -> rowlock.v1.Schedule
-	34, // 41: rowlock.v1.ListSchedulesResponse.lag:type_name -> rowlock.v1.Lag
-	31, // 42: rowlock.v1.AcknowledgeScheduleRequest.seen_at:type_name -> google.protobuf.Timestamp
-	23, // 43: rowlock.v1.TriggerScheduleResponse.failed_runs:type_name -> rowlock.v1.FailedRun
-	31, // 44: rowlock.v1.FailedRun.nominal_at:type_name -> google.protobuf.Timestamp
-	31, // 45: rowlock.v1.BackfillScheduleRequest.from:type_name -> google.protobuf.Timestamp
-	31, // 46: rowlock.v1.BackfillScheduleRequest.to:type_name -> google.protobuf.Timestamp
-	26, // 47: rowlock.v1.BackfillScheduleResponse.results:type_name -> rowlock.v1.BackfillResult
-	31, // 48: rowlock.v1.BackfillScheduleResponse.history_since:type_name -> google.protobuf.Timestamp
-	31, // 49: rowlock.v1.BackfillResult.nominal_at:type_name -> google.protobuf.Timestamp
-	35, // 50: rowlock.v1.BackfillResult.error:type_name -> rowlock.v1.Status
-	8,  // 51: rowlock.v1.ListScheduleHistoryResponse.ticks:type_name -> rowlock.v1.ScheduleTick
-	34, // 52: rowlock.v1.ListScheduleHistoryResponse.lag:type_name -> rowlock.v1.Lag
-	9,  // 53: rowlock.v1.ScheduleService.PutSchedule:input_type -> rowlock.v1.PutScheduleRequest
-	11, // 54: rowlock.v1.ScheduleService.GetSchedule:input_type -> rowlock.v1.GetScheduleRequest
-	13, // 55: rowlock.v1.ScheduleService.ListSchedules:input_type -> rowlock.v1.ListSchedulesRequest
-	15, // 56: rowlock.v1.ScheduleService.PauseSchedule:input_type -> rowlock.v1.PauseScheduleRequest
-	17, // 57: rowlock.v1.ScheduleService.ResumeSchedule:input_type -> rowlock.v1.ResumeScheduleRequest
-	19, // 58: rowlock.v1.ScheduleService.AcknowledgeSchedule:input_type -> rowlock.v1.AcknowledgeScheduleRequest
-	21, // 59: rowlock.v1.ScheduleService.TriggerSchedule:input_type -> rowlock.v1.TriggerScheduleRequest
-	24, // 60: rowlock.v1.ScheduleService.BackfillSchedule:input_type -> rowlock.v1.BackfillScheduleRequest
-	27, // 61: rowlock.v1.ScheduleService.ListScheduleHistory:input_type -> rowlock.v1.ListScheduleHistoryRequest
-	29, // 62: rowlock.v1.ScheduleService.DeleteSchedule:input_type -> rowlock.v1.DeleteScheduleRequest
-	10, // 63: rowlock.v1.ScheduleService.PutSchedule:output_type -> rowlock.v1.PutScheduleResponse
-	12, // 64: rowlock.v1.ScheduleService.GetSchedule:output_type -> rowlock.v1.GetScheduleResponse
-	14, // 65: rowlock.v1.ScheduleService.ListSchedules:output_type -> rowlock.v1.ListSchedulesResponse
-	16, // 66: rowlock.v1.ScheduleService.PauseSchedule:output_type -> rowlock.v1.PauseScheduleResponse
-	18, // 67: rowlock.v1.ScheduleService.ResumeSchedule:output_type -> rowlock.v1.ResumeScheduleResponse
-	20, // 68: rowlock.v1.ScheduleService.AcknowledgeSchedule:output_type -> rowlock.v1.AcknowledgeScheduleResponse
-	22, // 69: rowlock.v1.ScheduleService.TriggerSchedule:output_type -> rowlock.v1.TriggerScheduleResponse
-	25, // 70: rowlock.v1.ScheduleService.BackfillSchedule:output_type -> rowlock.v1.BackfillScheduleResponse
-	28, // 71: rowlock.v1.ScheduleService.ListScheduleHistory:output_type -> rowlock.v1.ListScheduleHistoryResponse
-	30, // 72: rowlock.v1.ScheduleService.DeleteSchedule:output_type -> rowlock.v1.DeleteScheduleResponse
-	63, // [63:73] is the sub-list for method output_type
-	53, // [53:63] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	34, // 16: rowlock.v1.Schedule.declared:type_name -> rowlock.v1.Declaration
+	32, // 17: rowlock.v1.ScheduledWorkflow.tasks:type_name -> rowlock.v1.NewTask
+	32, // 18: rowlock.v1.ScheduledBatch.tasks:type_name -> rowlock.v1.NewTask
+	32, // 19: rowlock.v1.ScheduledBatch.on_success:type_name -> rowlock.v1.NewTask
+	32, // 20: rowlock.v1.ScheduledBatch.on_death:type_name -> rowlock.v1.NewTask
+	32, // 21: rowlock.v1.ScheduledBatch.on_complete:type_name -> rowlock.v1.NewTask
+	31, // 22: rowlock.v1.ScheduleTick.nominal_at:type_name -> google.protobuf.Timestamp
+	31, // 23: rowlock.v1.ScheduleTick.last_nominal_at:type_name -> google.protobuf.Timestamp
+	2,  // 24: rowlock.v1.PutScheduleRequest.spec:type_name -> rowlock.v1.ScheduleSpec
+	32, // 25: rowlock.v1.PutScheduleRequest.task:type_name -> rowlock.v1.NewTask
+	3,  // 26: rowlock.v1.PutScheduleRequest.misfire:type_name -> rowlock.v1.Misfire
+	1,  // 27: rowlock.v1.PutScheduleRequest.overlap:type_name -> rowlock.v1.Overlap.Policy
+	5,  // 28: rowlock.v1.PutScheduleRequest.schedule:type_name -> rowlock.v1.Schedule
+	6,  // 29: rowlock.v1.PutScheduleRequest.workflow:type_name -> rowlock.v1.ScheduledWorkflow
+	7,  // 30: rowlock.v1.PutScheduleRequest.batch:type_name -> rowlock.v1.ScheduledBatch
+	34, // 31: rowlock.v1.PutScheduleRequest.declared:type_name -> rowlock.v1.Declaration
+	31, // 32: rowlock.v1.PutScheduleRequest.next_at:type_name -> google.protobuf.Timestamp
+	31, // 33: rowlock.v1.PutScheduleRequest.next_due_at:type_name -> google.protobuf.Timestamp
+	31, // 34: rowlock.v1.PutScheduleRequest.next_times:type_name -> google.protobuf.Timestamp
+	31, // 35: rowlock.v1.PutScheduleRequest.queued_at:type_name -> google.protobuf.Timestamp
+	31, // 36: rowlock.v1.PutScheduleRequest.created_at:type_name -> google.protobuf.Timestamp
+	31, // 37: rowlock.v1.PutScheduleRequest.updated_at:type_name -> google.protobuf.Timestamp
+	33, // 38: rowlock.v1.PutScheduleRequest.health:type_name -> rowlock.v1.ScheduleHealth
+	5,  // 39: rowlock.v1.PutScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
+	5,  // 40: rowlock.v1.GetScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
+	35, // 41: rowlock.v1.GetScheduleResponse.lag:type_name -> rowlock.v1.Lag
+	5,  // 42: rowlock.v1.ListSchedulesResponse.schedules:type_name -> rowlock.v1.Schedule
+	35, // 43: rowlock.v1.ListSchedulesResponse.lag:type_name -> rowlock.v1.Lag
+	31, // 44: rowlock.v1.AcknowledgeScheduleRequest.seen_at:type_name -> google.protobuf.Timestamp
+	23, // 45: rowlock.v1.TriggerScheduleResponse.failed_runs:type_name -> rowlock.v1.FailedRun
+	31, // 46: rowlock.v1.FailedRun.nominal_at:type_name -> google.protobuf.Timestamp
+	31, // 47: rowlock.v1.BackfillScheduleRequest.from:type_name -> google.protobuf.Timestamp
+	31, // 48: rowlock.v1.BackfillScheduleRequest.to:type_name -> google.protobuf.Timestamp
+	26, // 49: rowlock.v1.BackfillScheduleResponse.results:type_name -> rowlock.v1.BackfillResult
+	31, // 50: rowlock.v1.BackfillScheduleResponse.history_since:type_name -> google.protobuf.Timestamp
+	31, // 51: rowlock.v1.BackfillResult.nominal_at:type_name -> google.protobuf.Timestamp
+	36, // 52: rowlock.v1.BackfillResult.error:type_name -> rowlock.v1.Status
+	8,  // 53: rowlock.v1.ListScheduleHistoryResponse.ticks:type_name -> rowlock.v1.ScheduleTick
+	35, // 54: rowlock.v1.ListScheduleHistoryResponse.lag:type_name -> rowlock.v1.Lag
+	9,  // 55: rowlock.v1.ScheduleService.PutSchedule:input_type -> rowlock.v1.PutScheduleRequest
+	11, // 56: rowlock.v1.ScheduleService.GetSchedule:input_type -> rowlock.v1.GetScheduleRequest
+	13, // 57: rowlock.v1.ScheduleService.ListSchedules:input_type -> rowlock.v1.ListSchedulesRequest
+	15, // 58: rowlock.v1.ScheduleService.PauseSchedule:input_type -> rowlock.v1.PauseScheduleRequest
+	17, // 59: rowlock.v1.ScheduleService.ResumeSchedule:input_type -> rowlock.v1.ResumeScheduleRequest
+	19, // 60: rowlock.v1.ScheduleService.AcknowledgeSchedule:input_type -> rowlock.v1.AcknowledgeScheduleRequest
+	21, // 61: rowlock.v1.ScheduleService.TriggerSchedule:input_type -> rowlock.v1.TriggerScheduleRequest
+	24, // 62: rowlock.v1.ScheduleService.BackfillSchedule:input_type -> rowlock.v1.BackfillScheduleRequest
+	27, // 63: rowlock.v1.ScheduleService.ListScheduleHistory:input_type -> rowlock.v1.ListScheduleHistoryRequest
+	29, // 64: rowlock.v1.ScheduleService.DeleteSchedule:input_type -> rowlock.v1.DeleteScheduleRequest
+	10, // 65: rowlock.v1.ScheduleService.PutSchedule:output_type -> rowlock.v1.PutScheduleResponse
+	12, // 66: rowlock.v1.ScheduleService.GetSchedule:output_type -> rowlock.v1.GetScheduleResponse
+	14, // 67: rowlock.v1.ScheduleService.ListSchedules:output_type -> rowlock.v1.ListSchedulesResponse
+	16, // 68: rowlock.v1.ScheduleService.PauseSchedule:output_type -> rowlock.v1.PauseScheduleResponse
+	18, // 69: rowlock.v1.ScheduleService.ResumeSchedule:output_type -> rowlock.v1.ResumeScheduleResponse
+	20, // 70: rowlock.v1.ScheduleService.AcknowledgeSchedule:output_type -> rowlock.v1.AcknowledgeScheduleResponse
+	22, // 71: rowlock.v1.ScheduleService.TriggerSchedule:output_type -> rowlock.v1.TriggerScheduleResponse
+	25, // 72: rowlock.v1.ScheduleService.BackfillSchedule:output_type -> rowlock.v1.BackfillScheduleResponse
+	28, // 73: rowlock.v1.ScheduleService.ListScheduleHistory:output_type -> rowlock.v1.ListScheduleHistoryResponse
+	30, // 74: rowlock.v1.ScheduleService.DeleteSchedule:output_type -> rowlock.v1.DeleteScheduleResponse
+	65, // [65:75] is the sub-list for method output_type
+	55, // [55:65] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_schedule_proto_init() }
@@ -2999,11 +3077,13 @@ func file_rpc_rowlockv1_schedule_proto_init() {
 	if File_rpc_rowlockv1_schedule_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_declaration_proto_init()
 	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_schedule_proto_msgTypes[3].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[6].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[8].OneofWrappers = []any{}
+	file_rpc_rowlockv1_schedule_proto_msgTypes[11].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[14].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[16].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[18].OneofWrappers = []any{}
