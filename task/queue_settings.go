@@ -62,6 +62,9 @@ type QueueSettings struct {
 
 	// Breaker says which tasks share a circuit breaker; see breaker.go.
 	Breaker BreakerMode
+
+	// Declared is set if a configuration file declares the queue.
+	Declared Declaration
 }
 
 // Fairness says what the fair keys of a queue share.
@@ -110,6 +113,7 @@ const (
 	FieldFairness
 	FieldBegunFirst
 	FieldBreaker
+	FieldDeclared
 
 	// fieldsOfDispatch has the fields that limit or order the dispatch of pending tasks.
 	fieldsOfDispatch = FieldMaxRunning | FieldRate | FieldKeyMaxRunning | FieldKeyRate |
@@ -197,6 +201,7 @@ var settingsFields = []struct {
 	{FieldFairness, func(to, from *QueueSettings) { to.Fairness = from.Fairness }},
 	{FieldBegunFirst, func(to, from *QueueSettings) { to.BegunFirst = from.BegunFirst }},
 	{FieldBreaker, func(to, from *QueueSettings) { to.Breaker = from.Breaker }},
+	{FieldDeclared, func(to, from *QueueSettings) { to.Declared = from.Declared }},
 }
 
 // weightOf returns how many tasks of a fair key are leased in one turn.
@@ -273,6 +278,7 @@ const (
 	tagBreakerSince
 	tagFairFloor
 	tagErrorCuts
+	tagQueueDeclared
 )
 
 // appendTags encodes the tagged settings that are set.
@@ -341,7 +347,7 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 	if s.Breaker != BreakerOff {
 		b = append(b, tagBreaker, byte(s.Breaker))
 	}
-	return b
+	return s.Declared.appendTag(b, tagQueueDeclared)
 }
 
 // readTag decodes one tagged setting. Its strings alias the input.
@@ -389,6 +395,8 @@ func (s *QueueSettings) readTag(tag byte, r *reader) {
 		if s.Breaker == BreakerOff {
 			r.Fail()
 		}
+	case tagQueueDeclared:
+		s.Declared = r.declaration()
 	default:
 		r.Fail()
 	}

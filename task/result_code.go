@@ -88,7 +88,8 @@ const (
 	ScheduleEnded
 	// QueueInUse refuses to delete a queue that has live tasks or is still referenced.
 	QueueInUse
-	// DocumentChanged refuses a change to a document that does not have the expected revision.
+	// DocumentChanged refuses a change to a document that does not have the expected revision, or to
+	// a queue or schedule that does not have the expected ETag.
 	DocumentChanged
 	// DocumentsFull refuses a document that is too large or would exceed the limits on all
 	// documents.

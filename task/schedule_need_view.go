@@ -58,7 +58,7 @@ func (w *needWalk) yieldSchedule(cmd *PutSchedule) {
 	if len(quotas) == 0 {
 		return
 	}
-	size := len(cmd.appendTemplate(nil)) + len(cmd.Name) + len(cmd.Spec.Expression)
+	size := cmd.size(cmd.appendTemplate(nil))
 
 	entered := quotas
 	if existing := w.m.schedules.byName[cmd.Name]; existing != nil {

@@ -15,7 +15,7 @@ import (
 //
 // The definition (KindSchedule) has what PutSchedule sets. schedule_encode.go explains the terms:
 //
-//	version | name | revision | terms | created | updated | template
+//	version | [tail] | name | revision | terms | created | updated | template
 //
 // The state (KindScheduleState) has what ticks and pauses change. Parts in brackets are optional:
 //
@@ -77,10 +77,59 @@ var ledgerRecords = recordKind{
 	},
 }
 
+// definitionTail has the optional fields of a schedule's definition.
+type definitionTail struct{ declared Declaration }
+
+// Tags of the optional fields of a schedule's definition.
+const tagScheduleDeclared = 1
+
+// appendTags implements tailed.
+func (t *definitionTail) appendTags(b []byte) []byte {
+	return t.declared.appendTag(b, tagScheduleDeclared)
+}
+
+// readTag implements tailed.
+func (t *definitionTail) readTag(tag byte, r *reader) {
+	if tag != tagScheduleDeclared {
+		r.Fail()
+		return
+	}
+	t.declared = r.declaration()
+}
+
+// taggedScheduleRecord is the version of a schedule's definition or state that has a tail. The tail
+// comes first, with its length, because the released encodings have no marked end.
+const taggedScheduleRecord = 2
+
+// appendVersionAndTail encodes the start of a schedule's definition or state.
+func appendVersionAndTail(b []byte, t tailed) []byte {
+	tail := t.appendTags(nil)
+	if len(tail) == 0 {
+		return append(b, recordVersion)
+	}
+	b = append(b, taggedScheduleRecord)
+	return wire.AppendBytes(b, tail)
+}
+
+// readVersionAndTail decodes the output of appendVersionAndTail.
+func readVersionAndTail(r *reader, t tailed) error {
+	version := r.Byte()
+	if version == recordVersion {
+		return nil
+	}
+	tail := r.Bytes()
+	if version != taggedScheduleRecord || len(tail) == 0 {
+		return wire.ErrCorrupt
+	}
+	tailReader := newReader(tail)
+	tailReader.tail(t)
+	return tailReader.Done()
+}
+
 // appendDefinition encodes the fields that PutSchedule sets.
 func (s *schedule) appendDefinition(b []byte) []byte {
 	isGroup := s.groupSize > 0
-	b = append(b, recordVersion)
+	b = appendVersionAndTail(b, &definitionTail{declared: s.declared})
 	b = wire.AppendBytes(b, s.name)
 	b = wire.AppendUint(b, s.revision)
 	b = appendTerms(b, &s.spec, &s.policy, isGroup)
@@ -95,10 +144,6 @@ const (
 	scheduleHasGaps              // schedule.pauseGaps follows
 	scheduleHasNotes             // schedule.notes follows
 )
-
-// taggedScheduleState is the version of a schedule's state that has a tail. The tail comes first,
-// with its length, because the released encoding ends with untagged optional parts.
-const taggedScheduleState = 2
 
 // Tags of the optional fields of a schedule's state.
 const tagAcknowledged = 1 // followed by the IDs in schedule.acknowledgedRuns
@@ -126,13 +171,7 @@ func (s *schedule) readTag(tag byte, r *reader) {
 
 // appendState encodes the schedule's state, which loadState reads.
 func (s *schedule) appendState(b []byte) []byte {
-	if tail := s.appendTags(nil); len(tail) > 0 {
-		b = append(b, taggedScheduleState)
-		b = wire.AppendBytes(b, tail)
-	} else {
-		b = append(b, recordVersion)
-	}
-
+	b = appendVersionAndTail(b, s)
 	b = s.appendPauseState(b)
 	b = wire.AppendInt(b, s.next)
 	b = wire.AppendInt(b, s.due)
@@ -286,12 +325,13 @@ func (s *schedule) HashNow(m *Machine) uint64 {
 // loadDefinition reads a schedule's definition from the state file, and adds the schedule.
 func (t *scheduleTable) loadDefinition(m *Machine, id ID, value []byte) error {
 	r := newReader(value)
-	if version := r.Byte(); version != recordVersion {
-		return wire.ErrCorrupt
+	var tail definitionTail
+	if err := readVersionAndTail(&r, &tail); err != nil {
+		return err
 	}
 
 	// The schedule outlives value, so it needs copies of its strings and template.
-	loaded := &schedule{id: id}
+	loaded := &schedule{id: id, declared: tail.declared}
 	loaded.name = strings.Clone(r.Text())
 	loaded.revision = r.Uint()
 	isGroup := readTerms(&r, &loaded.spec, &loaded.policy)
@@ -335,7 +375,7 @@ func (t *scheduleTable) loadState(id ID, value []byte) error {
 		return wire.ErrCorrupt
 	}
 	r := newReader(value)
-	if err := schedule.readVersionAndTail(&r); err != nil {
+	if err := readVersionAndTail(&r, schedule); err != nil {
 		return err
 	}
 
@@ -367,25 +407,6 @@ func (t *scheduleTable) loadState(id ID, value []byte) error {
 	schedule.runs = runs
 	t.runCount += len(runs.ended)
 	t.setNextTick(schedule, next, due)
-	return nil
-}
-
-// readVersionAndTail decodes the start of a schedule's state.
-func (s *schedule) readVersionAndTail(r *reader) error {
-	version := r.Byte()
-	if version == recordVersion {
-		return nil
-	}
-	if version != taggedScheduleState {
-		return wire.ErrCorrupt
-	}
-
-	// appendState uses this version only if the tail is not empty.
-	tailReader := newReader(r.Bytes())
-	tailReader.tail(s)
-	if tailReader.Done() != nil || len(s.acknowledgedRuns) == 0 {
-		return wire.ErrCorrupt
-	}
 	return nil
 }
 

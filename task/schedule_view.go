@@ -1,8 +1,6 @@
 package task
 
 import (
-	"bytes"
-	"cmp"
 	"slices"
 	"strings"
 
@@ -19,11 +17,12 @@ import (
 type Schedule struct {
 	ID       ID
 	Name     string
-	Revision uint64 // number of PutSchedule commands applied
+	Revision uint64 // number of edits
 	Spec     ScheduleSpec
 	Policy   SchedulePolicy
 	Template NewTask
 	Group    *TaskGroup // replaces Template if it is not nil
+	Declared Declaration
 
 	Paused bool
 	Next   Time // nominal time of the next tick, or 0
@@ -38,7 +37,7 @@ type Schedule struct {
 	Ended    ScheduleEnd
 
 	CreatedAt Time
-	UpdatedAt Time // time of the last PutSchedule
+	UpdatedAt Time // time of the last edit
 
 	// LedgerFirst and LedgerNext are the sequences of the oldest retained ledger entry and of the
 	// next entry.
@@ -72,6 +71,7 @@ func (v View) scheduleView(stored *schedule) Schedule {
 		Revision:    stored.revision,
 		Spec:        stored.spec,
 		Policy:      stored.policy,
+		Declared:    stored.declared,
 		Paused:      stored.paused,
 		Next:        stored.next,
 		Due:         stored.due,
@@ -234,20 +234,16 @@ func (v View) ScheduleLedger(name string, before uint64, limit int) ([]LedgerEnt
 	return stored.ledger.page(before, limit), true
 }
 
-// HasSchedule reports whether the stored schedule is already what c declares, so that c would only
-// raise its revision.
-func (v View) HasSchedule(c *PutSchedule) bool {
-	stored := v.m.schedules.byName[c.Name]
-	if stored == nil {
-		return false
-	}
+// HasSchedule reports whether the stored schedule already has the definition of c. Their
+// declarations may differ.
+func (v View) HasSchedule(c *PutSchedule) bool { return c.keeps(v.m.schedules.byName[c.Name]) }
 
-	policy := c.Policy
-	policy.Ledger = cmp.Or(policy.Ledger, DefaultScheduleLedger)
-	keepsPauseState := stored.paused || !c.Paused
-	sameTemplateKind := (stored.groupSize > 0) == (c.Group != nil)
-	return stored.spec == c.Spec && stored.policy == policy && keepsPauseState &&
-		sameTemplateKind && bytes.Equal(stored.template, c.appendTemplate(nil))
+// ScheduleETag returns the tag of a schedule, which is NoETag if it does not exist.
+func (v View) ScheduleETag(name string) ETag { return v.m.schedules.byName[name].etag() }
+
+// OverwritesSchedule reports whether c would be refused because of its condition.
+func (v View) OverwritesSchedule(c *PutSchedule) bool {
+	return c.overwrites(v.m.schedules.byName[c.Name])
 }
 
 // ProgressAfter predicts a schedule's count of runs after c, and the limit that then stops it.
