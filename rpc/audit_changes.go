@@ -35,12 +35,12 @@ func describeCommand(state task.View, command task.Command, note *node.Descripti
 
 	case *task.SetQueue:
 		queue, _ := state.Queue(c.Queue)
-		before = changes.Of(queues.ViewSettings(&queue.Settings))
+		before = queueSettings(&queue.Settings)
 		c.CopyTo(&queue.Settings)
-		after = changes.Of(queues.ViewSettings(&queue.Settings))
+		after = queueSettings(&queue.Settings)
 	case *task.DeleteQueue:
 		queue, _ := state.Queue(c.Queue)
-		before = changes.Of(queues.ViewSettings(&queue.Settings))
+		before = queueSettings(&queue.Settings)
 	case *task.SetKeyLimits:
 		before, after = keySettings(state, c)
 
@@ -71,6 +71,18 @@ func describeCommand(state task.View, command task.Command, note *node.Descripti
 	note.Changes = changes.Between(before, after)
 }
 
+// withOwner adds the owner of a declaration to the settings of its object.
+func withOwner(settings changes.Settings, declared task.Declaration) changes.Settings {
+	if declared != "" {
+		settings.Show("owner", changes.Quote(declared.Owner()))
+	}
+	return settings
+}
+
+func queueSettings(settings *task.QueueSettings) changes.Settings {
+	return withOwner(changes.Of(queues.ViewSettings(settings)), settings.Declared)
+}
+
 func storedDocumentSettings(state task.View, space task.DocumentSpace, name string) changes.Settings {
 	document, ok := state.Document(space, name)
 	if !ok {
@@ -83,16 +95,16 @@ func storedDocumentSettings(state task.View, space task.DocumentSpace, name stri
 func documentSettings(state task.View, document *task.Document) changes.Settings {
 	switch document.Space {
 	case task.SpaceQuota:
-		if limits, managedBy, ok := task.ReadQuotaBody(document.Body); ok {
+		if limits, declared, ok := task.ReadQuotaBody(document.Body); ok {
 			settings := changes.Of(queues.ViewQuotaLimits(&limits))
-			maps.Copy(settings, changes.Of(&pb.Quota{ManagedBy: managedBy}))
+			maps.Copy(settings, changes.Of(&pb.Quota{ManagedBy: declared.Owner()}))
 			return settings
 		}
 	case task.SpaceAlert:
 		if record, err := alert.Parse(document); err == nil {
 			settings := changes.Of(viewAlertSettings(&record))
 			settings.Hide("url", record.URL) // the webhook has only its host
-			return settings
+			return withOwner(settings, record.Declared)
 		}
 	case task.SpaceToken:
 		if record, err := access.Parse(*document); err == nil {
@@ -203,7 +215,7 @@ func scheduleSettings(schedule *task.Schedule) changes.Settings {
 		Paused:   schedule.Paused,
 	}, true /* whole */)
 	view.Description = "" // it repeats the expression
-	return changes.Of(view)
+	return withOwner(changes.Of(view), schedule.Declared)
 }
 
 // sessionSettings returns the state of a worker's session, and makes the worker the note's target.

@@ -23,6 +23,12 @@ func (m *model) setQueue(c *task.SetQueue) task.Result {
 	if m.level < retentionLevel && (expires || c.Settings.KeepStepValues) {
 		return task.Result{Code: task.Invalid}
 	}
+	if !m.knowsETags(c.If, c.Settings.Declared) {
+		return task.Result{Code: task.Invalid}
+	}
+	if m.isOutdated(c) {
+		return task.Result{Code: task.DocumentChanged}
+	}
 	q := m.ensureQueue(c.Queue)
 	q.earlier = append(q.earlier, q.Settings)
 	if expires && m.inQueue(q, task.DeadLetter, all) > 0 {
@@ -58,6 +64,7 @@ func (m *model) setQueue(c *task.SetQueue) task.Result {
 
 		task.FieldDeadLetterRetention: func() { s.DeadLetterRetention = n.DeadLetterRetention },
 		task.FieldKeepStepValues:      func() { s.KeepStepValues = n.KeepStepValues },
+		task.FieldDeclared:            func() { s.Declared = n.Declared },
 	} {
 		if c.Fields&field != 0 {
 			set()

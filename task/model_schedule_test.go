@@ -47,6 +47,9 @@ func (m *model) putSchedule(c *task.PutSchedule) task.Result {
 	if len(c.Template.DependsOn) > 0 || c.Next%second != 0 {
 		return task.Result{Code: task.Invalid}
 	}
+	if result, done := m.putWithoutEdit(c); done {
+		return result
+	}
 	s := m.schedule(c.Name)
 	if s == nil {
 		m.lastID++
@@ -70,6 +73,7 @@ func (m *model) putSchedule(c *task.PutSchedule) task.Result {
 	if policy.MaxRuns != 0 && s.Runs >= policy.MaxRuns {
 		m.endSchedule(s, task.EndedByRuns)
 	}
+	s.Declared = c.Declared
 	s.Revision++
 	s.trimLedger()
 	s.Paused = s.Paused || c.Paused
@@ -188,6 +192,9 @@ func (m *model) deleteSchedule(c *task.DeleteSchedule) task.Result {
 	s := m.schedule(c.Name)
 	if s == nil {
 		return task.Result{Code: task.NoSuchSchedule}
+	}
+	if c.If != task.AnyETag && c.If != s.etag() {
+		return task.Result{Code: task.DocumentChanged}
 	}
 	m.schedules = slices.DeleteFunc(m.schedules, func(o *modelSchedule) bool { return o == s })
 	return task.Result{}

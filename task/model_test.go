@@ -349,6 +349,9 @@ func (m *model) deleteQueue(c *task.DeleteQueue) task.Result {
 	if q == nil {
 		return task.Result{Code: task.NoSuchQueue}
 	}
+	if c.If != task.AnyETag && c.If != q.Settings.ETag() {
+		return task.Result{Code: task.DocumentChanged}
+	}
 	refused, _ := m.firstRefused(q.Name)
 	taker := slices.ContainsFunc(m.allQueues(), func(o *modelQueue) bool {
 		return o != q && o.Settings.DeadLetterQueue == q.Name

@@ -19,7 +19,7 @@ var notOptions = map[string]bool{
 	"pattern": true, "worker": true, "member": true, "target": true, "header": true, "data": true, "reason": true,
 
 	"request_id": true, "request_ids": true, "cluster_id": true, "feature_level": true, "expected": true, "seen_at": true,
-	"keep_dependencies": true, "unfinished_only": true, "only_state": true,
+	"keep_dependencies": true, "unfinished_only": true, "only_state": true, "etag": true, "declared": true,
 }
 
 // requestOptions returns the options of a request, such as the new priority of corrected tasks.

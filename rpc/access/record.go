@@ -212,13 +212,30 @@ func Put(ctx context.Context, n node.Writer, r *Record, revision uint64) error {
 	}
 }
 
-// Remove deletes a record, which revokes its tokens.
-func Remove(ctx context.Context, n node.Writer, name string) error {
-	var r Record
-	if err := View(ctx, n, name, &r); err != nil {
-		return err
-	}
-	return propose(ctx, n, &task.DeleteDocument{Space: task.SpaceToken, Name: name})
+// ETag returns the tag of the record's grants.
+func (r *Record) ETag() task.ETag {
+	grants, _ := json.Marshal(r.Grants) // Body reports the error
+	return task.ETagOf(grants)
+}
+
+// Remove deletes a record that matches the condition, which revokes its tokens.
+func Remove(ctx context.Context, n node.Writer, name string, condition task.ETag) error {
+	return node.ChangeDocument(ctx, n, func() (task.Command, error) {
+		var r Record
+		if err := View(ctx, n, name, &r); err != nil {
+			return nil, err
+		}
+		if !condition.Matches(r.ETag()) {
+			return nil, task.DocumentChanged
+		}
+
+		// Without a condition, a holder that keeps changing the record cannot delay its revocation.
+		remove := &task.DeleteDocument{Space: task.SpaceToken, Name: name}
+		if condition != task.AnyETag {
+			remove.If = r.revision
+		}
+		return remove, nil
+	})
 }
 
 func propose(ctx context.Context, n node.Writer, c task.Command) error {

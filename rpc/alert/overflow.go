@@ -126,7 +126,7 @@ func (r *Record) aggregate(key string) *Cause {
 
 // groupLimit returns maxGroups, or less if long conditions leave no room for that many in the record.
 func (r *Record) groupLimit() int {
-	free := maxRecordBytes - reservedBytes - maxCauses*maxCauseBytes - r.settingsSize()
+	free := maxRecordBytes - reservedBytes - maxCauses*maxCauseBytes - len(r.settings())
 	return min(maxGroups, free/maxGroupBytes)
 }
 

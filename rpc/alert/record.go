@@ -40,6 +40,8 @@ type Record struct {
 	// OmitOutput keeps the errors and output of runs out of notifications. It is true unless the
 	// document says false.
 	OmitOutput bool `json:"omit_output"`
+	// Declared is set if a configuration file declares the alert.
+	Declared task.Declaration `json:"declared,omitempty"`
 
 	// Causes are the reasons why the alert is firing.
 	Causes []Cause `json:"causes,omitempty"`
@@ -287,11 +289,14 @@ func (r *Record) Put(revision uint64) (*task.PutDocument, error) {
 	return &task.PutDocument{Space: task.SpaceAlert, Name: r.Name, Body: body, If: revision}, err
 }
 
-// settingsSize returns how many bytes of the document the conditions and the URL take.
-func (r *Record) settingsSize() int {
-	body, _ := json.Marshal([]any{r.Conditions, r.URL}) // Put reports the error
-	return len(body)
+// settings encodes the part of the record that users set.
+func (r *Record) settings() []byte {
+	body, _ := json.Marshal([]any{r.Conditions, r.Format, r.URL, r.OmitOutput, r.Declared}) // Put reports the error
+	return body
 }
+
+// ETag returns the tag of the alert's settings. Causes and notifications do not change it.
+func (r *Record) ETag() task.ETag { return task.ETagOf(r.settings()) }
 
 // Webhook returns the URL without its path, which usually contains a secret.
 func (r *Record) Webhook() string {

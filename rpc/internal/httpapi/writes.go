@@ -231,11 +231,15 @@ func (d *writeDecoder) copyField(
 //
 //   - The other value is empty. Generated clients send an empty value for such a field.
 //   - The body is a schedule that was read from the API, as its revision shows. Putting it under
-//     another name in the path copies the schedule.
+//     another name in the path copies the schedule, without its etag and declaration.
 func (d *writeDecoder) mergePathValue() error {
 	field := d.route.parameter
 	schedule, _ := d.request.Interface().(*pb.PutScheduleRequest)
 	copiesSchedule := schedule.GetRevision() != 0
+	if field != nil && copiesSchedule && schedule.GetName() != "" && schedule.GetName() != d.pathValue {
+		schedule.Etag = ""
+		schedule.Declared = nil
+	}
 	if field == nil || !d.request.Has(field) || copiesSchedule {
 		return d.route.setParameter(d.request, d.pathValue)
 	}

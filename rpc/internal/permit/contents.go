@@ -134,13 +134,18 @@ func removeContents(message proto.Message) {
 	}
 }
 
-// markRedacted marks a schedule that will lack a payload. Each template has its own queue.
+// markRedacted marks a schedule that will lack a payload. Each template has its own queue. It also
+// removes the digests, with which the caller could confirm a guess of the payload.
 func (p *Permit) markRedacted(schedule *pb.Schedule) {
 	batch := schedule.GetBatch()
 	single := []*pb.NewTask{schedule.GetTask(), batch.GetOnSuccess(), batch.GetOnDeath(), batch.GetOnComplete()}
 	for _, template := range slices.Concat(single, batch.GetTasks(), schedule.GetWorkflow().GetTasks()) {
 		if template != nil && !p.Reads(template.GetQueue()) {
 			schedule.Redacted = new(true)
+			schedule.Etag = nil
+			if schedule.GetDeclared() != nil {
+				schedule.Declared.Fields = nil
+			}
 		}
 	}
 }

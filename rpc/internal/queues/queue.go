@@ -43,7 +43,7 @@ func (s *Service) ListQueues(ctx context.Context, req *pb.ListQueuesRequest) (*p
 		Advance: func(at *page.Cursor, item *task.Queue) { at.Name = item.Name },
 		Visible: func(_ *raftfsm.View, item *task.Queue) (bool, error) { return permit.From(ctx).Covers(item.Name), nil },
 		Add: func(item *task.Queue) bool {
-			q := viewQueue(item, workers.Serving(exam.View.Memory, item.Name))
+			q := viewQueue(item, workers.Serving(exam.View.Memory, item.Name), exam.View.FeatureLevel())
 			q.Health = exam.QueueHealth(item)
 			q.OpenBreakers = viewOpenBreakers(exam.View, item)
 			out.Queues = append(out.Queues, q)
@@ -79,7 +79,7 @@ func (s *Service) read(ctx context.Context, name string, stale bool) (out *pb.Qu
 			return fault.NotFound("no queue %q", name)
 		}
 		workers := diagnosis.NewWorkersOf(s.node.Sessions(), name)
-		out = viewQueue(&q, workers.Serving(v.Memory, name))
+		out = viewQueue(&q, workers.Serving(v.Memory, name), v.FeatureLevel())
 		if n := v.JournalBytes(name); n > 0 {
 			out.JournalBytes = &n
 		}
@@ -109,8 +109,28 @@ func (s *Service) SetQueue(ctx context.Context, req *pb.SetQueueRequest) (*pb.Se
 	if err := checkQueueChange(req); err != nil {
 		return nil, err
 	}
-	cmd := &task.SetQueue{Queue: req.GetName(), Team: access.From(ctx).TeamIn(req.GetName())}
-	var err error
+	cmd, err := setCommand(req)
+	if err != nil {
+		return nil, err
+	}
+	cmd.Team = access.From(ctx).TeamIn(req.GetName())
+	if req.GetDryRun() {
+		return s.preview(ctx, cmd)
+	}
+
+	if _, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), cmd), false); err != nil {
+		return nil, err
+	}
+	q, err := s.read(ctx, req.GetName(), false)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.SetQueueResponse{Queue: q}, nil
+}
+
+// setCommand validates a request and converts it to a command.
+func setCommand(req *pb.SetQueueRequest) (cmd *task.SetQueue, err error) {
+	cmd = &task.SetQueue{Queue: req.GetName()}
 	if cmd.Settings, err = queueSettings(req.GetSettings()); err != nil {
 		return nil, err
 	}
@@ -120,14 +140,39 @@ func (s *Service) SetQueue(ctx context.Context, req *pb.SetQueueRequest) (*pb.Se
 	if cmd.Fields, err = settingsFields(req, &cmd.Settings); err != nil {
 		return nil, err
 	}
-	if _, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), cmd), false); err != nil {
+	if cmd.Settings.Declared, err = message.Declaration(req.GetDeclared()); err != nil {
 		return nil, err
 	}
-	q, err := s.read(ctx, req.GetName(), false)
+	if req.GetDeclared() != nil {
+		cmd.Fields |= task.FieldDeclared
+	}
+	cmd.If, err = message.ETag(req.GetEtag())
+	return cmd, err
+}
+
+// preview responds to a dry run. It proposes nothing, so it checks the permissions itself.
+func (s *Service) preview(ctx context.Context, cmd *task.SetQueue) (*pb.SetQueueResponse, error) {
+	if err := permit.From(ctx).Commands(ctx, cmd); err != nil {
+		return nil, err
+	}
+	var queue task.Queue
+	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
+		queue, _ = v.Queue(cmd.Queue)
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &pb.SetQueueResponse{Queue: q}, nil
+	if cmd.Overwrites(queue.Settings) {
+		return nil, task.DocumentChanged
+	}
+
+	cmd.CopyTo(&queue.Settings)
+	return &pb.SetQueueResponse{Queue: &pb.Queue{
+		Name:     cmd.Queue,
+		Settings: ViewSettings(&queue.Settings),
+		Declared: message.ViewDeclaration(queue.Settings.Declared),
+	}}, nil
 }
 
 // PauseQueue stops the dispatch of a queue. It still accepts tasks.
@@ -164,11 +209,15 @@ func (s *Service) DeleteQueue(ctx context.Context, req *pb.DeleteQueueRequest) (
 	if err := checkQueueChange(req); err != nil {
 		return nil, err
 	}
+	condition, err := message.ETag(req.GetEtag())
+	if err != nil {
+		return nil, err
+	}
 	if permit.From(ctx).Covers(req.GetName()) {
 		s.awaitPurge(ctx, req.GetName())
 	}
-	_, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), &task.DeleteQueue{Queue: req.GetName()}), false)
-	if err != nil {
+	cmd := &task.DeleteQueue{Queue: req.GetName(), If: condition}
+	if _, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), cmd), false); err != nil {
 		return nil, err
 	}
 	return &pb.DeleteQueueResponse{Warning: s.deleteWarning(ctx, req.GetName())}, nil
@@ -202,7 +251,7 @@ func (s *Service) PurgeQueue(ctx context.Context, req *pb.PurgeQueueRequest) (*p
 	return &pb.PurgeQueueResponse{Tasks: res.Items[0].Other}, nil
 }
 
-func viewQueue(q *task.Queue, workers uint32) *pb.Queue {
+func viewQueue(q *task.Queue, workers, level uint32) *pb.Queue {
 	var held *uint64
 	if q.Holds > 0 {
 		held = new(q.Held)
@@ -215,5 +264,6 @@ func viewQueue(q *task.Queue, workers uint32) *pb.Queue {
 		EnqueuedTotal: q.Enqueued, OldestPendingAt: message.Timestamp(q.OldestAt), Settings: ViewSettings(&q.Settings),
 		HistoryTasks: q.History.Next - q.History.First, HistoryBytes: q.History.Bytes, Workers: workers,
 		LiveBytes: q.Bytes, Held: held,
+		Etag: message.ViewETag(q.Settings.ETag(), level), Declared: message.ViewDeclaration(q.Settings.Declared),
 	}
 }

@@ -2,8 +2,6 @@ package queues
 
 import (
 	"context"
-	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -31,10 +29,6 @@ func NewQuotaService(n node.State) *QuotaService {
 	return &QuotaService{node: n}
 }
 
-var managerName = regexp.MustCompile(`^[A-Za-z0-9._:/-]*$`)
-
-const maxManagerName = 200
-
 func checkQuotaPattern(pattern string) error {
 	if !message.ValidQueuePattern(pattern) {
 		return fault.Invalid("pattern %q is not a queue name or a pattern such as billing.*", message.Clip(pattern))
@@ -47,24 +41,15 @@ func (s *QuotaService) SetQuota(ctx context.Context, req *pb.SetQuotaRequest) (*
 	if err := checkQuotaPattern(req.GetPattern()); err != nil {
 		return nil, err
 	}
-	if len(req.GetManagedBy()) > maxManagerName || !managerName.MatchString(req.GetManagedBy()) {
-		return nil, fault.Invalid("managed_by %q must have at most 200 letters, digits and the characters ._:/-", message.Clip(req.GetManagedBy()))
+	if req.GetDryRun() {
+		changed, err := s.changed(ctx, req)
+		return &pb.SetQuotaResponse{Quota: s.viewSettings(&changed)}, err
 	}
-	var put *task.PutDocument
-	err := s.node.Read(ctx, false, func(v *raftfsm.View) (err error) {
-		put, err = quotaChange(v.Memory, req)
-		return err
+
+	err := node.ChangeDocument(ctx, s.node, func() (task.Command, error) {
+		changed, err := s.changed(ctx, req)
+		return task.PutQuota(changed.Pattern, changed.Limits, changed.Declared, changed.Revision), err
 	})
-	if err != nil {
-		return nil, err
-	}
-	res, err := node.Propose(ctx, s.node, put, true)
-	if err == nil {
-		err = res.Items[0].Code.Err()
-	}
-	if errors.Is(err, task.DocumentChanged) {
-		return nil, fault.New(codes.Aborted, "changed_meanwhile", "the quota was changed concurrently: retry the request")
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -72,21 +57,54 @@ func (s *QuotaService) SetQuota(ctx context.Context, req *pb.SetQuotaRequest) (*
 	return &pb.SetQuotaResponse{Quota: quota}, err
 }
 
-// quotaChange returns the command that applies a request to the current limits.
-func quotaChange(state task.View, req *pb.SetQuotaRequest) (*task.PutDocument, error) {
-	old, exists := state.Quota(req.GetPattern())
-	if !exists {
-		if len(state.Documents(task.SpaceQuota, "", task.MaxQuotas)) == task.MaxQuotas {
-			return nil, fault.New(codes.ResourceExhausted, "too_many_quotas",
+// changed returns a quota as a request would leave it, with the revision that it has now.
+func (s *QuotaService) changed(ctx context.Context, req *pb.SetQuotaRequest) (quota task.Quota, err error) {
+	condition, err := message.ETag(req.GetEtag())
+	if err != nil {
+		return quota, err
+	}
+
+	current := task.NoETag
+	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
+		var exists bool
+		if quota, exists = v.Quota(req.GetPattern()); exists {
+			current = quota.ETag()
+			return nil
+		}
+		if len(v.Documents(task.SpaceQuota, "", task.MaxQuotas)) == task.MaxQuotas {
+			return fault.New(codes.ResourceExhausted, "too_many_quotas",
 				"too many quotas (limit 1,000): delete unused ones, or let one quota cover more queues")
 		}
-		old.Revision = task.NoRevision
+		quota = task.Quota{Pattern: req.GetPattern(), Revision: task.NoRevision}
+		return nil
+	})
+	if err != nil {
+		return quota, err
 	}
-	limits, err := changeLimits(old.Limits, req.GetLimits(), req.GetFields())
-	if req.ManagedBy != nil {
-		old.ManagedBy = req.GetManagedBy()
+
+	if quota.Limits, err = changeLimits(quota.Limits, req.GetLimits(), req.GetFields()); err != nil {
+		return quota, err
 	}
-	return task.PutQuota(req.GetPattern(), limits, old.ManagedBy, old.Revision), err
+	if quota.Declared, err = changeDeclaration(quota.Declared, req); err != nil {
+		return quota, err
+	}
+	if condition.Refuses(current, quota.ETag()) {
+		return quota, task.DocumentChanged
+	}
+	return quota, nil
+}
+
+// changeDeclaration returns a quota's declaration after a request. managed_by is its owner.
+func changeDeclaration(old task.Declaration, req *pb.SetQuotaRequest) (task.Declaration, error) {
+	switch {
+	case req.GetDeclared() != nil && req.ManagedBy != nil:
+		return "", fault.Invalid("declared and managed_by are mutually exclusive")
+	case req.GetDeclared() != nil:
+		return message.Declaration(req.GetDeclared())
+	case req.ManagedBy != nil && req.GetManagedBy() != old.Owner():
+		return task.Declaration(req.GetManagedBy()), message.CheckOwner("managed_by", req.GetManagedBy())
+	}
+	return old, nil
 }
 
 // changeLimits copies the named limits or, without names, those that are set.
@@ -206,39 +224,56 @@ func (s *QuotaService) DeleteQuota(ctx context.Context, req *pb.DeleteQuotaReque
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return nil, err
 	}
-	// The condition fails for a missing quota, but a retry of a successful deletion gets its
-	// recorded result.
-	remove := &task.DeleteDocument{Space: task.SpaceQuota, Name: req.GetPattern(), If: task.NoRevision - 1}
-	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		if _, ok := v.Quota(req.GetPattern()); ok {
-			remove.If = task.AnyRevision
-		}
-		return nil
-	})
+	condition, err := message.ETag(req.GetEtag())
 	if err != nil {
 		return nil, err
 	}
-	res, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), remove), true)
-	switch {
-	case err != nil:
-		return nil, err
-	case len(res.Items) != 1:
-		return nil, fault.ErrMixedUp
-	case res.Items[0].Code != task.OK:
-		return nil, errNoQuota(req.GetPattern())
+
+	build := func() (task.Command, error) {
+		remove := &task.DeleteDocument{Space: task.SpaceQuota, Name: req.GetPattern()}
+		request := &task.Request{ID: req.GetRequestId(), Command: remove}
+		if err := node.Scope(ctx, s.node, request); err != nil {
+			return nil, err
+		}
+		return node.Once(req.GetRequestId(), remove), s.node.Read(ctx, false, func(v *raftfsm.View) error {
+			quota, exists := v.Quota(req.GetPattern())
+			switch {
+			case req.GetRequestId() != "" && v.HasResponse(request):
+				remove.If = task.NoRevision - 1 // The retry of a deletion gets its recorded result, and must delete nothing.
+			case !exists:
+				return errNoQuota(req.GetPattern())
+			case !condition.Matches(quota.ETag()):
+				return task.DocumentChanged
+			default:
+				remove.If = quota.Revision
+			}
+			return nil
+		})
 	}
-	return &pb.DeleteQuotaResponse{}, nil
+	return &pb.DeleteQuotaResponse{}, node.ChangeDocument(ctx, s.node, build)
+}
+
+// viewSettings returns the part of a quota that SetQuota sets.
+func (s *QuotaService) viewSettings(q *task.Quota) *pb.Quota {
+	out := &pb.Quota{Pattern: q.Pattern, Limits: ViewQuotaLimits(&q.Limits), ManagedBy: q.Declared.Owner()}
+	if s.node.FeatureLevel() >= task.LevelETags {
+		out.Declared = message.ViewDeclaration(q.Declared)
+	}
+	return out
 }
 
 func (s *QuotaService) view(q *task.Quota) *pb.Quota {
-	u := &q.Use
-	out := &pb.Quota{
-		Pattern: q.Pattern, ChangedAt: message.TimestampOf(time.UnixMicro(q.ChangedAt)), ManagedBy: q.ManagedBy,
-		MemoryParts: quotaParts(q.Describe(task.LimitMemory)), PayloadParts: quotaParts(q.Describe(task.LimitPayloads)),
-		Limits: ViewQuotaLimits(&q.Limits),
-		Use: &pb.QuotaUse{
-			MemoryBytes: u.MemoryBytes, PayloadBytes: u.PayloadBytes, HistoryBytes: u.HistoryBytes, Queues: u.Queues, Schedules: u.Schedules,
-		},
+	out := s.viewSettings(q)
+	out.Etag = message.ViewETag(q.ETag(), s.node.FeatureLevel())
+	out.ChangedAt = message.TimestampOf(time.UnixMicro(q.ChangedAt))
+	out.MemoryParts = quotaParts(q.Describe(task.LimitMemory))
+	out.PayloadParts = quotaParts(q.Describe(task.LimitPayloads))
+	out.Use = &pb.QuotaUse{
+		MemoryBytes:  q.Use.MemoryBytes,
+		PayloadBytes: q.Use.PayloadBytes,
+		HistoryBytes: q.Use.HistoryBytes,
+		Queues:       q.Use.Queues,
+		Schedules:    q.Use.Schedules,
 	}
 	for _, limit := range []task.QuotaLimit{task.LimitMemory, task.LimitPayloads, task.LimitQueues, task.LimitSchedules} {
 		e := q.Describe(limit)

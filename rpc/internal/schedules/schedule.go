@@ -84,26 +84,16 @@ func (s *Service) PutSchedule(
 		}, nil
 	}
 
-	// A dry run proposes nothing, so it checks the permissions itself.
 	if req.GetDryRun() {
-		if err := permit.From(ctx).Commands(ctx, cmd); err != nil {
+		out, err := s.preview(ctx, cmd, parsed)
+		if err != nil {
 			return nil, err
-		}
-		previewed := Preview(cmd)
-		s.node.Inspect(func(state task.View) { previewed.Runs, previewed.Ended = state.ProgressAfter(cmd) })
-		if previewed.Ended != task.NotEnded {
-			previewed.Next = 0
-			previewed.Due = 0
-		}
-		out := View(previewed, true /* whole */)
-		if previewed.Next != 0 {
-			out.NextTimes = nextTimes(parsed, previewed)
 		}
 		warnings = append(warnings, s.putWarnings(ctx, cmd)...)
 		return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
 	}
 
-	if err := s.proposeIfChanged(ctx, cmd, req.GetRequestId()); err != nil {
+	if err := s.store(ctx, cmd, parsed, req.GetRequestId()); err != nil {
 		return nil, err
 	}
 	out, err := s.describeSchedule(ctx, req.GetName(), false /* stale */)
@@ -112,6 +102,60 @@ func (s *Service) PutSchedule(
 	}
 	warnings = append(warnings, s.putWarnings(ctx, cmd)...)
 	return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
+}
+
+// preview returns the schedule that a dry run would store. A dry run proposes nothing, so preview
+// checks the permissions and the condition itself.
+func (s *Service) preview(
+	ctx context.Context,
+	cmd *task.PutSchedule,
+	parsed *cron.Schedule,
+) (*pb.Schedule, error) {
+	if err := permit.From(ctx).Commands(ctx, cmd); err != nil {
+		return nil, err
+	}
+
+	previewed := Preview(cmd)
+	var overwrites bool
+	s.node.Inspect(func(state task.View) {
+		overwrites = state.OverwritesSchedule(cmd)
+		previewed.Runs, previewed.Ended = state.ProgressAfter(cmd)
+	})
+	if overwrites {
+		return nil, task.DocumentChanged
+	}
+	if previewed.Ended != task.NotEnded {
+		previewed.Next = 0
+		previewed.Due = 0
+	}
+
+	out := View(previewed, true /* whole */)
+	if previewed.Next != 0 {
+		out.NextTimes = nextTimes(parsed, previewed)
+	}
+	return out, nil
+}
+
+// store proposes a put. If the stored schedule fires the put's first tick before the put is applied,
+// the state machine returns ResolveAgain, and the first tick is computed again.
+func (s *Service) store(
+	ctx context.Context,
+	cmd *task.PutSchedule,
+	parsed *cron.Schedule,
+	requestID string,
+) error {
+	for range node.MaxRounds {
+		if err := s.proposeIfChanged(ctx, cmd, requestID); !errors.Is(err, task.ResolveAgain) {
+			return err
+		}
+		now, err := s.tickSearchStart(ctx)
+		if err != nil {
+			return err
+		}
+		cmd.Next, cmd.Due = parsed.Tick(cmd.Name, now)
+	}
+	return fault.New(codes.Aborted, "resolve_again",
+		"the ticks of schedule %q keep overtaking this change: send it again, or pause the schedule first", cmd.Name)
 }
 
 // proposeIfChanged proposes a schedule unless it is unchanged. Programs declare their schedules at
@@ -130,7 +174,8 @@ func (s *Service) proposeIfChanged(
 	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		// A retry of a request that was already applied also finds the schedule unchanged. It is
 		// proposed anyway, so that the response is marked as replayed.
-		unchanged = v.HasSchedule(cmd) && !v.HasResponse(request)
+		stored, _ := v.Schedule(cmd.Name)
+		unchanged = v.HasSchedule(cmd) && stored.Declared == cmd.Declared && !v.HasResponse(request)
 		return nil
 	})
 	if err != nil {
@@ -241,9 +286,11 @@ func (s *Service) describeSchedule(
 	stale bool,
 ) (*pb.Schedule, error) {
 	var stored task.Schedule
+	var etag *string
 	var health *pb.ScheduleHealth
 	err := s.withSchedule(ctx, name, stale, func(view *raftfsm.View, found *task.Schedule) {
 		stored = *found
+		etag = viewETag(view, name)
 		health = s.newExaminer(ctx, view).Schedule(found, s.waits).ScheduleHealth
 	})
 	if err != nil {
@@ -251,12 +298,17 @@ func (s *Service) describeSchedule(
 	}
 
 	out := View(&stored, true /* whole */)
+	out.Etag = etag
 	out.Health = health
 	out.EffectiveDeadlineSeconds = message.Seconds(diagnosis.Deadline(&stored))
 	if parsed, err := cron.Stored(&stored.Spec); err == nil && stored.Next != 0 {
 		out.NextTimes = nextTimes(parsed, &stored)
 	}
 	return out, nil
+}
+
+func viewETag(v *raftfsm.View, name string) *string {
+	return message.ViewETag(v.ScheduleETag(name), v.FeatureLevel())
 }
 
 // storedSchedule returns a copy of a stored schedule.
@@ -320,6 +372,9 @@ func (s *Service) ListSchedules(
 	if req.GetPaused() {
 		query = append(query, "paused")
 	}
+	if req.Owner != nil {
+		query = append(query, "owner", req.GetOwner())
+	}
 
 	var (
 		// The callbacks below share these variables: fetch creates an examiner for each view,
@@ -347,12 +402,24 @@ func (s *Service) ListSchedules(
 			if req.GetPaused() && !item.Paused {
 				return false, nil
 			}
+			if req.Owner != nil && item.Declared.Owner() != req.GetOwner() {
+				return false, nil
+			}
+			if req.GetDefinitions() && !req.GetUnhealthy() { // the health is most of the cost
+				return true, nil
+			}
 			health = examiner.Schedule(item, s.waits).ScheduleHealth
 			return health.GetUnhealthy() || !req.GetUnhealthy(), nil
 		},
 		Add: func(item *task.Schedule) bool {
-			view := View(item, false /* whole */)
-			view.Health = health
+			var view *pb.Schedule
+			if req.GetDefinitions() {
+				view = viewDefinition(item, true /* whole */)
+				view.Etag = viewETag(examiner.View, item.Name)
+			} else {
+				view = View(item, false /* whole */)
+				view.Health = health
+			}
 			size += proto.Size(view)
 			if size > message.MaxReply && len(out.Schedules) > 0 {
 				return false
@@ -452,8 +519,12 @@ func (s *Service) DeleteSchedule(
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
-	cmd := &task.DeleteSchedule{Name: req.GetName()}
-	_, err := s.proposeChange(ctx, req.GetName(), req.GetRequestId(), cmd)
+	condition, err := message.ETag(req.GetEtag())
+	if err != nil {
+		return nil, err
+	}
+	cmd := &task.DeleteSchedule{Name: req.GetName(), If: condition}
+	_, err = s.proposeChange(ctx, req.GetName(), req.GetRequestId(), cmd)
 	return &pb.DeleteScheduleResponse{}, err
 }
 

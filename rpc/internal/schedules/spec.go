@@ -1,12 +1,14 @@
 package schedules
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -37,12 +39,8 @@ func checkScheduleName(name string) error {
 	return nil
 }
 
-const (
-	// defaultGrace is how late a tick may be, in seconds, before it counts as missed.
-	defaultGrace = 60
-	// shownTimes is the number of upcoming ticks in a response.
-	shownTimes = 5
-)
+// shownTimes is the number of upcoming ticks in a response.
+const shownTimes = 5
 
 // unpackSchedule copies the request's schedule field, which has the form that GetSchedule returns,
 // into its individual fields.
@@ -56,6 +54,10 @@ func unpackSchedule(req *pb.PutScheduleRequest) error {
 	}
 	if s.GetRedacted() {
 		return fault.Invalid("schedule is redacted and lacks its payloads: get it with a token that has the reader role")
+	}
+	if s.GetName() == req.GetName() { // otherwise it is a copy
+		req.Etag = cmp.Or(req.GetEtag(), s.GetEtag())
+		req.Declared = cmp.Or(req.GetDeclared(), s.GetDeclared())
 	}
 	req.Workflow = s.GetWorkflow()
 	req.Batch = s.GetBatch()
@@ -82,6 +84,12 @@ func (s *Service) put(req *pb.PutScheduleRequest) (*task.PutSchedule, *cron.Sche
 		return nil, nil, nil, specError(err)
 	}
 	if err := schedulePolicy(&c.Policy, req); err != nil {
+		return nil, nil, nil, err
+	}
+	if c.If, err = message.ETag(req.GetEtag()); err != nil {
+		return nil, nil, nil, err
+	}
+	if c.Declared, err = message.Declaration(req.GetDeclared()); err != nil {
 		return nil, nil, nil, err
 	}
 	if req.GetWorkflow() != nil || req.GetBatch() != nil {
@@ -147,7 +155,7 @@ func schedulePolicy(out *task.SchedulePolicy, req *pb.PutScheduleRequest) (err e
 	out.CatchUp = n
 	grace := m.GetGraceSeconds()
 	if grace == 0 {
-		grace = defaultGrace
+		grace = protocol.DefaultGraceSeconds
 	}
 	if grace > 0 && grace < 1 {
 		return fault.Invalid("misfire.grace_seconds must be at least 1, because every tick is slightly late")
@@ -227,6 +235,7 @@ func checkExpanded(holder, schedule string, t *task.NewTask, limit int) error {
 // Preview returns the schedule that the command would store.
 func Preview(c *task.PutSchedule) *task.Schedule {
 	v := &task.Schedule{Name: c.Name, Spec: c.Spec, Policy: c.Policy, Template: c.Template, Group: c.Group, Paused: c.Paused, Next: c.Next, Due: c.Due}
+	v.Declared = c.Declared
 	if v.Policy.Ledger == 0 {
 		v.Policy.Ledger = task.DefaultScheduleLedger
 	}
@@ -252,24 +261,55 @@ func nextTimes(parsed *cron.Schedule, schedule *task.Schedule) []*timestamppb.Ti
 // maxListedCommand is the size in bytes up to which a list includes the payload of a crontab entry.
 const maxListedCommand = 4 << 10
 
-// View converts a schedule to its API message. Unless whole is set, it omits the payloads
-// and live IDs, which may be large.
-func View(s *task.Schedule, whole bool) *pb.Schedule {
+// viewDefinition converts the part of a schedule that a put sets. Unless whole is set, it omits the
+// payloads, which may be large, and the digests of the declaration.
+func viewDefinition(s *task.Schedule, whole bool) *pb.Schedule {
 	out := &pb.Schedule{
-		Name: s.Name, Paused: s.Paused, Revision: s.Revision,
+		Name:     s.Name,
+		Revision: s.Revision,
 		Spec: &pb.ScheduleSpec{
-			Expression: cron.Shown(&s.Spec), TimeZone: s.Spec.TimeZone, JitterSeconds: message.Seconds(s.Spec.Jitter),
-			StartAt: message.Timestamp(s.Spec.Start), EndAt: message.Timestamp(s.Spec.End),
+			Expression:    cron.Shown(&s.Spec),
+			TimeZone:      s.Spec.TimeZone,
+			JitterSeconds: message.Seconds(s.Spec.Jitter),
+			StartAt:       message.Timestamp(s.Spec.Start),
+			EndAt:         message.Timestamp(s.Spec.End),
 		},
-		Misfire: viewMisfire(&s.Policy), Overlap: overlaps[s.Policy.Overlap], HistoryTicks: s.Policy.Ledger,
-		NextAt: message.Timestamp(s.Next), NextDueAt: message.Timestamp(s.Due), QueuedAt: message.Timestamp(s.Queued), LiveTasks: uint32(len(s.Live)),
-		CreatedAt: message.Timestamp(s.CreatedAt), UpdatedAt: message.Timestamp(s.UpdatedAt), MaxRuns: s.Policy.MaxRuns, MaxFailures: s.Policy.MaxFailures,
-		Runs: s.Runs, Failures: s.Failures, Ended: s.Ended.String(), DeadlineSeconds: message.Seconds(s.Policy.Deadline),
+		Misfire:         viewMisfire(&s.Policy),
+		Overlap:         overlaps[s.Policy.Overlap],
+		HistoryTicks:    s.Policy.Ledger,
+		MaxRuns:         s.Policy.MaxRuns,
+		MaxFailures:     s.Policy.MaxFailures,
+		DeadlineSeconds: message.Seconds(s.Policy.Deadline),
+		Paused:          s.Paused,
 	}
+
+	declared := s.Declared
+	if !whole {
+		declared = task.Declaration(declared.Owner())
+	}
+	out.Declared = message.ViewDeclaration(declared)
+
+	isShortCommand := s.Group == nil && s.Template.Kind == "command" && len(s.Template.Payload) <= maxListedCommand
+	viewTemplates(out, s, whole || isShortCommand)
+	return out
+}
+
+// View converts a schedule to its API message. Unless whole is set, it omits the live IDs, and what
+// viewDefinition omits.
+func View(s *task.Schedule, whole bool) *pb.Schedule {
+	out := viewDefinition(s, whole)
+	out.NextAt = message.Timestamp(s.Next)
+	out.NextDueAt = message.Timestamp(s.Due)
+	out.QueuedAt = message.Timestamp(s.Queued)
+	out.CreatedAt = message.Timestamp(s.CreatedAt)
+	out.UpdatedAt = message.Timestamp(s.UpdatedAt)
+	out.LiveTasks = uint32(len(s.Live))
+	out.Runs = s.Runs
+	out.Failures = s.Failures
+	out.Ended = s.Ended.String()
 	if parsed, err := cron.Stored(&s.Spec); err == nil {
 		out.Description = parsed.Describe() + describeLiterals(s)
 	}
-	viewTemplates(out, s, whole || (s.Group == nil && s.Template.Kind == "command" && len(s.Template.Payload) <= maxListedCommand))
 	for i, id := range s.Live {
 		if !whole {
 			break
