@@ -24,6 +24,9 @@ var (
 	ErrConflict = errors.New("already exists")
 	// ErrState means that the state of the task or queue does not allow the change.
 	ErrState = errors.New("refused in this state")
+	// ErrChanged means that a conditional write was refused, because someone else has changed its
+	// object; see IfMatch. Such an error also matches ErrState.
+	ErrChanged = errors.New("changed since it was read")
 	// ErrStaleLease means that the lease of a task is no longer held.
 	ErrStaleLease = errors.New("the lease is no longer held")
 	// ErrDraining means that the queue accepts no new tasks.
@@ -89,6 +92,7 @@ const (
 	reasonTooManyWatchers   = "too_many_watchers"
 	reasonBatchClosed       = "batch_closed"
 	reasonSignalTooLate     = "signal_too_late"
+	reasonChanged           = "changed_meanwhile"
 	reasonMailboxFull       = "mailbox_full"
 	metadataLeader          = "leader"
 	metadataRetry           = "retry"
@@ -139,6 +143,8 @@ func (e *Error) Is(target error) bool {
 		return e.Code == codes.AlreadyExists
 	case ErrState:
 		return e.Code == codes.FailedPrecondition
+	case ErrChanged:
+		return e.Reason == reasonChanged
 	case ErrStaleLease:
 		return e.Reason == reasonStaleToken
 	case ErrDraining:

@@ -38,6 +38,11 @@ type QueueInfo struct {
 
 	Settings QueueSettings `json:"settings"`
 
+	// ETag changes with Settings and Owner; see IfMatch.
+	ETag string `json:"etag,omitempty"`
+	// Owner is the owner of the configuration file that declares the queue, if any.
+	Owner string `json:"owner,omitempty" api:"declared.owner"`
+
 	// HistoryTasks and HistoryBytes are the number and size of retained finished tasks.
 	HistoryTasks uint64 `json:"history_tasks"`
 	HistoryBytes uint64 `json:"history_bytes"`
@@ -298,6 +303,7 @@ func (q Queues) Set(
 		Name:      name,
 		Settings:  convert[rowlockv1.QueueSettings](&settings),
 		Fields:    fields,
+		Etag:      etagOf(ctx),
 		RequestId: requestID(ctx),
 	})
 	return one[QueueInfo](resp.GetQueue(), withOptionNames(err))
@@ -335,7 +341,7 @@ func (q Queues) Purge(ctx context.Context, name string) (uint64, error) {
 // live tasks, including dead letters, or is another queue's dead-letter queue. Enqueueing to the
 // same name creates the queue again.
 func (q Queues) Delete(ctx context.Context, name string) error {
-	req := &rowlockv1.DeleteQueueRequest{Name: name, RequestId: requestID(ctx)}
+	req := &rowlockv1.DeleteQueueRequest{Name: name, Etag: etagOf(ctx), RequestId: requestID(ctx)}
 	resp, err := q.service.DeleteQueue(ctx, req)
 	if warning := resp.GetWarning(); warning != "" {
 		q.client.warnings.WarnContext(ctx, "deleted a queue that is in use",

@@ -13,8 +13,10 @@ type Quota struct {
 	Pattern string      `json:"pattern"`
 	Limits  QuotaLimits `json:"limits"`
 	Use     QuotaUse    `json:"use"`
-	// ManagedBy is the tool that maintains the quota, such as a Helm release. It may undo other
-	// changes.
+	// ETag changes with Limits and ManagedBy; see IfMatch.
+	ETag string `json:"etag,omitempty"`
+	// ManagedBy is the owner of the configuration file that declares the quota, or another tool that
+	// maintains it.
 	ManagedBy string    `json:"managed_by,omitempty"`
 	ChangedAt time.Time `json:"changed_at,omitzero"`
 }
@@ -53,7 +55,12 @@ func (c *Client) Quotas() Quotas { return Quotas{rowlockv1.NewQuotaServiceClient
 // Set changes the limits listed in fields, by their API names such as memory_bytes or rate. Without
 // fields, it changes all non-zero limits. It creates the quota if necessary.
 func (q Quotas) Set(ctx context.Context, pattern string, l QuotaLimits, fields ...string) (*Quota, error) {
-	resp, err := q.service.SetQuota(ctx, &rowlockv1.SetQuotaRequest{Pattern: pattern, Fields: fields, Limits: convert[rowlockv1.QuotaLimits](&l)})
+	resp, err := q.service.SetQuota(ctx, &rowlockv1.SetQuotaRequest{
+		Pattern: pattern,
+		Limits:  convert[rowlockv1.QuotaLimits](&l),
+		Fields:  fields,
+		Etag:    etagOf(ctx),
+	})
 	return one[Quota](resp.GetQuota(), err)
 }
 
@@ -74,6 +81,6 @@ func (q Quotas) List(ctx context.Context) iter.Seq2[*Quota, error] {
 
 // Delete removes a quota, or returns ErrNotFound.
 func (q Quotas) Delete(ctx context.Context, pattern string) error {
-	_, err := q.service.DeleteQuota(ctx, &rowlockv1.DeleteQuotaRequest{Pattern: pattern, RequestId: requestID(ctx)})
+	_, err := q.service.DeleteQuota(ctx, &rowlockv1.DeleteQuotaRequest{Pattern: pattern, Etag: etagOf(ctx), RequestId: requestID(ctx)})
 	return err
 }

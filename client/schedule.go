@@ -78,7 +78,13 @@ type ScheduleInfo struct {
 	Ended string `json:"ended,omitempty"`
 
 	Paused   bool   `json:"paused"`
-	Revision uint64 `json:"revision"` // the number of puts
+	Revision uint64 `json:"revision"` // the number of edits
+
+	// ETag changes with everything that a put can change; see IfMatch. Lists omit it.
+	ETag string `json:"etag,omitempty"`
+	// Owner is the owner of the configuration file that declares the schedule, if any. Put removes it,
+	// and Update keeps it.
+	Owner string `json:"owner,omitempty" api:"declared.owner"`
 
 	// NextAt is the nominal time of the next tick.
 	NextAt time.Time `json:"next_at,omitzero"`
@@ -107,7 +113,7 @@ type ScheduleInfo struct {
 	GroupTasks int `json:"group_tasks,omitempty" api:"-"`
 
 	CreatedAt time.Time `json:"created_at,omitzero"`
-	UpdatedAt time.Time `json:"updated_at,omitzero"` // the time of the last put
+	UpdatedAt time.Time `json:"updated_at,omitzero"` // the time of the last edit
 
 	// Deadline is how soon after its tick a run must succeed, as set by SucceedWithin, or 0.
 	Deadline time.Duration `json:"-"` // JSON has deadline_seconds
@@ -309,21 +315,20 @@ func (s Schedules) put(
 	req.Spec = &rowlockv1.ScheduleSpec{Expression: expression}
 	req.Misfire = &rowlockv1.Misfire{}
 	req.RequestId = requestID(ctx)
-	for _, option := range options {
-		if err := option(req); err != nil {
-			return nil, err
-		}
+	req.Etag = etagOf(ctx)
+	if err := applyScheduleOptions(req, options); err != nil {
+		return nil, err
 	}
-
-	// The option InDialect only marks the expression with the name of another scheduler's syntax.
-	// That name must prefix the expression's lines, and later options can add lines, so this step
-	// comes last.
-	req.Spec.Expression = withDialect(req.GetSpec().GetExpression())
 
 	req, err := s.withMiddleware(ctx, req, given)
 	if err != nil {
 		return nil, err
 	}
+	return s.send(ctx, req)
+}
+
+// send sends a complete put, and logs the server's warnings.
+func (s Schedules) send(ctx context.Context, req *rowlockv1.PutScheduleRequest) (*ScheduleInfo, error) {
 	resp, err := s.service.PutSchedule(ctx, req)
 	if err != nil {
 		return nil, withOptionNames(err)
@@ -335,7 +340,7 @@ func (s Schedules) put(
 	info := convert[ScheduleInfo](resp.GetSchedule())
 	info.Warnings = resp.GetWarnings()
 	if !req.GetDryRun() {
-		s.warn(ctx, name, info.Warnings...)
+		s.warn(ctx, req.GetName(), info.Warnings...)
 	}
 	return info, nil
 }
@@ -348,7 +353,7 @@ func (s Schedules) warn(ctx context.Context, name string, warnings ...string) {
 	}
 }
 
-// Get returns a schedule, or ErrNotFound.
+// Get returns a whole schedule, with its task, workflow or batch, or ErrNotFound.
 func (s Schedules) Get(ctx context.Context, name string) (*ScheduleInfo, error) {
 	resp, err := s.service.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: name})
 	return one[ScheduleInfo](resp.GetSchedule(), err)
@@ -375,7 +380,7 @@ func (s Schedules) fetchPage(
 }
 
 // List iterates over the schedules whose names start with prefix, ordered by name. It stops after
-// the first error.
+// the first error. Its cost does not depend on the number of other schedules.
 func (s Schedules) List(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
 	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
 		return s.Page(ctx, prefix, cursor, 0 /* limit */)
@@ -509,7 +514,7 @@ func (s Schedules) History(ctx context.Context, name string) iter.Seq2[*Schedule
 
 // Delete deletes a schedule and its history, but not its tasks.
 func (s Schedules) Delete(ctx context.Context, name string) error {
-	req := &rowlockv1.DeleteScheduleRequest{Name: name, RequestId: requestID(ctx)}
+	req := &rowlockv1.DeleteScheduleRequest{Name: name, Etag: etagOf(ctx), RequestId: requestID(ctx)}
 	_, err := s.service.DeleteSchedule(ctx, req)
 	return err
 }

@@ -14,6 +14,21 @@ import (
 // ScheduleOption configures a schedule. The servers validate the values.
 type ScheduleOption func(*rowlockv1.PutScheduleRequest) error
 
+// applyScheduleOptions applies the options to a request that has its expression and its tasks.
+func applyScheduleOptions(req *rowlockv1.PutScheduleRequest, options []ScheduleOption) error {
+	for _, option := range options {
+		if err := option(req); err != nil {
+			return err
+		}
+	}
+
+	// The option InDialect only marks the expression with the name of another scheduler's syntax.
+	// That name must prefix the expression's lines, and later options can add lines, so this step
+	// comes last.
+	req.Spec.Expression = withDialect(req.GetSpec().GetExpression())
+	return nil
+}
+
 // InZone evaluates the expression in an IANA time zone, such as Europe/Berlin. The default is UTC.
 func InZone(zone string) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error { r.Spec.TimeZone = zone; return nil }
