@@ -40,7 +40,7 @@ type QueueInfo struct {
 
 	// ETag changes with Settings and Owner; see IfMatch.
 	ETag string `json:"etag,omitempty"`
-	// Owner is the owner of the configuration file that declares the queue, if any.
+	// Owner is the owner of the cluster file that declares the queue, if any.
 	Owner string `json:"owner,omitempty" api:"declared.owner"`
 
 	// HistoryTasks and HistoryBytes are the number and size of retained finished tasks.

@@ -15,7 +15,7 @@ type Quota struct {
 	Use     QuotaUse    `json:"use"`
 	// ETag changes with Limits and ManagedBy; see IfMatch.
 	ETag string `json:"etag,omitempty"`
-	// ManagedBy is the owner of the configuration file that declares the quota, or another tool that
+	// ManagedBy is the owner of the cluster file that declares the quota, or another tool that
 	// maintains it.
 	ManagedBy string    `json:"managed_by,omitempty"`
 	ChangedAt time.Time `json:"changed_at,omitzero"`

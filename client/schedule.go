@@ -82,7 +82,7 @@ type ScheduleInfo struct {
 
 	// ETag changes with everything that a put can change; see IfMatch. Lists omit it.
 	ETag string `json:"etag,omitempty"`
-	// Owner is the owner of the configuration file that declares the schedule, if any. Put removes it,
+	// Owner is the owner of the cluster file that declares the schedule, if any. Put removes it,
 	// and Update keeps it.
 	Owner string `json:"owner,omitempty" api:"declared.owner"`
 

@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
 
-// A Declaration records what a configuration file last stated about a queue, schedule or quota: the
+// A Declaration records what a cluster file last stated about a queue, schedule or quota: the
 // file's owner, and then a word for each field. It is empty if no file declares the object.
 //
 //	shop max_running=9hLx0Yl7Qm4A rate=Vb2k7cE1nq0Z

@@ -63,7 +63,7 @@ type QueueSettings struct {
 	// Breaker says which tasks share a circuit breaker; see breaker.go.
 	Breaker BreakerMode
 
-	// Declared is set if a configuration file declares the queue.
+	// Declared is set if a cluster file declares the queue.
 	Declared Declaration
 }
 

@@ -40,7 +40,7 @@ type Record struct {
 	// OmitOutput keeps the errors and output of runs out of notifications. It is true unless the
 	// document says false.
 	OmitOutput bool `json:"omit_output"`
-	// Declared is set if a configuration file declares the alert.
+	// Declared is set if a cluster file declares the alert.
 	Declared task.Declaration `json:"declared,omitempty"`
 
 	// Causes are the reasons why the alert is firing.

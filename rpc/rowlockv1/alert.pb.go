@@ -54,7 +54,7 @@ type Alert struct {
 	EndedCauses []*AlertCause `protobuf:"bytes,23,rep,name=ended_causes,json=endedCauses,proto3" json:"ended_causes,omitempty"`
 	// A digest of everything that PutAlert can change. Causes and notifications do not change it.
 	Etag *string `protobuf:"bytes,24,opt,name=etag,proto3,oneof" json:"etag,omitempty"`
-	// Set if a configuration file declares the alert.
+	// Set if a cluster file declares the alert.
 	Declared *Declaration `protobuf:"bytes,25,opt,name=declared,proto3,oneof" json:"declared,omitempty"`
 	// A digest of the webhook URL, which tells whether two URLs are the same.
 	UrlDigest     *string `protobuf:"bytes,26,opt,name=url_digest,json=urlDigest,proto3,oneof" json:"url_digest,omitempty"`

@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Declaration records what a configuration file last stated about a queue, schedule, alert or quota. 'rowlock apply' writes it with the
+// Declaration records what a cluster file last stated about a queue, schedule, alert or quota. 'rowlock apply' writes it with the
 // object, and uses it to tell a change to the file from a change to the object. Other programs pass it on unchanged.
 type Declaration struct {
 	state protoimpl.MessageState `protogen:"open.v1"`

@@ -474,7 +474,7 @@ type Queue struct {
 	Health            *QueueHealth `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
 	// A digest of settings and declared, or "none" if the queue has neither. Tasks, pauses and holds do not change it.
 	Etag *string `protobuf:"bytes,31,opt,name=etag,proto3,oneof" json:"etag,omitempty"`
-	// Set if a configuration file declares the queue.
+	// Set if a cluster file declares the queue.
 	Declared      *Declaration `protobuf:"bytes,32,opt,name=declared,proto3,oneof" json:"declared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -37,7 +37,7 @@ type Quota struct {
 	Refusing []string `protobuf:"bytes,6,rep,name=refusing,proto3" json:"refusing,omitempty"`
 	// The quota is so far exceeded that its tasks take turns to run steps.
 	StepsTakeTurns bool `protobuf:"varint,7,opt,name=steps_take_turns,json=stepsTakeTurns,proto3" json:"steps_take_turns,omitempty"`
-	// The owner of the configuration file that declares the quota, or another tool that maintains it.
+	// The owner of the cluster file that declares the quota, or another tool that maintains it.
 	ManagedBy string `protobuf:"bytes,8,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"`
 	// The bytes of use.memory_bytes, by what uses them: tasks, dead_letters, unique_windows, sessions, queues, schedules and
 	// workflows_and_batches.

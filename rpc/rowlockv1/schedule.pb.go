@@ -390,7 +390,7 @@ type Schedule struct {
 	// A digest of everything that a put can change, including paused. Ticks do not change it. Omitted wherever payloads are, and in the
 	// response to a dry run.
 	Etag *string `protobuf:"bytes,43,opt,name=etag,proto3,oneof" json:"etag,omitempty"`
-	// Set if a configuration file declares the schedule. Lists have only its owner.
+	// Set if a cluster file declares the schedule. Lists have only its owner.
 	Declared      *Declaration `protobuf:"bytes,44,opt,name=declared,proto3,oneof" json:"declared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
