@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/alert"
+	"github.com/rowlock/rowlock/cmd/rowlock/apply"
 	"github.com/rowlock/rowlock/cmd/rowlock/audit"
 	"github.com/rowlock/rowlock/cmd/rowlock/backup"
 	"github.com/rowlock/rowlock/cmd/rowlock/batch"
@@ -65,6 +66,8 @@ func allCommands() []topCommand {
 		{"import", tasksGroup, importer.Command},
 		{"outbox", tasksGroup, outbox.Command},
 
+		{"apply", operateGroup, apply.Command},
+		{"export", operateGroup, apply.ExportCommand},
 		{"top", operateGroup, top.Command},
 		{"workers", operateGroup, workers.Command},
 		{"cluster", operateGroup, cluster.Command},

@@ -41,7 +41,7 @@ func TestCommandsExist(t *testing.T) {
 		"task get", "task list", "task explain", "task cancel", "task retry", "task edit", "task reschedule", "task move", "task delete", "task export", "dlq export", "backup import", "backup extract",
 		"queue list", "queue get", "queue set", "queue pause", "queue resume", "queue drain", "queue purge",
 		"dlq list", "dlq groups", "dlq get", "dlq retry", "dlq purge", "operation list", "operation get", "operation abort", "stuck list", "stuck reset", "workers list", "cluster status",
-		"batch create", "batch get", "batch list", "batch close", "batch cancel", "batch wait", "bench", "version", "import postgres", "import asynq", "outbox", "token create", "audit list", "schedule apply", "key create",
+		"batch create", "batch get", "batch list", "batch close", "batch cancel", "batch wait", "bench", "version", "import postgres", "import asynq", "outbox", "token create", "audit list", "schedule apply", "key create", "apply", "export",
 	} {
 		cmd, rest, err := root.Find(strings.Fields(path))
 		if err != nil || len(rest) > 0 || cmd.CommandPath() != "rowlock "+path {

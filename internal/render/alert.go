@@ -28,6 +28,9 @@ type Alert struct {
 	QueueWarnings bool `json:"queue_warnings,omitempty"`
 
 	EndedCauses []AlertCause `json:"ended_causes,omitempty"`
+
+	ETag  string `json:"etag,omitempty"`
+	Owner string `json:"owner,omitempty" api:"declared.owner"`
 }
 
 // AlertCause is a condition for which an alert fires.
@@ -124,6 +127,7 @@ func causeNames(causes []AlertCause) string {
 // Table adds the alert's details to table.
 func (a *Alert) Table(table *Table) {
 	table.Pair("name", a.Name)
+	table.Pair("owner", a.Owner)
 	table.Pair("queues", strings.Join(a.Queues, ", "))
 	table.Pair("when", a.when())
 	table.Pair("state", a.state())

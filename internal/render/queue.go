@@ -48,6 +48,9 @@ type Queue struct {
 	MoreHolds bool `json:"more_holds,omitempty" api:"-"`
 
 	OpenBreakers *OpenBreakers `json:"open_breakers,omitempty"`
+
+	ETag  string `json:"etag,omitempty"`
+	Owner string `json:"owner,omitempty" api:"declared.owner"`
 }
 
 // QueueSettings holds a queue's limits and task defaults. An omitted field has its built-in default.
@@ -173,6 +176,7 @@ func (q Queue) modeColumn() string {
 // Table adds the queue's details to table.
 func (q Queue) Table(table *Table, now time.Time) {
 	table.Pair("name", q.Name)
+	table.Pair("owner", q.Owner)
 	table.Pair("mode", q.mode())
 	q.Health.table(table)
 	q.OpenBreakers.Table(table, q.Name, math.MaxInt, now)

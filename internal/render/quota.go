@@ -24,6 +24,8 @@ type Quota struct {
 	PayloadParts map[string]uint64 `json:"payload_parts,omitempty"`
 
 	StepsTakeTurns bool `json:"steps_take_turns,omitempty"`
+
+	ETag string `json:"etag,omitempty"`
 }
 
 // QuotaLimits holds a quota's limits. An omitted limit is unlimited.
@@ -83,6 +85,7 @@ func (q *Quota) Table(table *Table) {
 	for i, cell := range q.cells() {
 		table.Pair(quotaColumns[i], cell)
 	}
+	table.Pair("owner", q.ManagedBy)
 	list := func(of string, parts map[string]uint64) {
 		for _, name := range slices.Sorted(maps.Keys(parts)) {
 			table.Pair(of+strings.ReplaceAll(name, "_", " "), Size(parts[name]))

@@ -54,6 +54,9 @@ type Schedule struct {
 	EffectiveDeadlineSeconds float64        `json:"effective_deadline_seconds,omitempty"`
 	Health                   ScheduleHealth `json:"health"`
 	Redacted                 bool           `json:"redacted,omitempty"`
+
+	ETag  string `json:"etag,omitempty"`
+	Owner string `json:"owner,omitempty" api:"declared.owner"`
 }
 
 // Template is the task that a tick enqueues. Omitted fields use the queue's defaults.
@@ -182,6 +185,7 @@ const shownTasks = 10
 // Table adds the schedule's details to t.
 func (s Schedule) Table(t *Table, now time.Time) {
 	t.Pair("name", s.Name)
+	t.Pair("owner", s.Owner)
 	for line := range strings.Lines(s.Expression) {
 		t.Pair("expression", strings.TrimSpace(line))
 	}

@@ -46,6 +46,7 @@ type Token struct {
 	Subject     string     `json:"subject,omitempty"`
 	Group       string     `json:"group,omitempty"`
 	ExpiresAt   *time.Time `json:"expires_at,omitempty"`
+	ETag        string     `json:"etag,omitempty"`
 }
 
 // May describes the holder's roles and their queues.

@@ -26,7 +26,8 @@ func checkJSON[M proto.Message, V any](t *testing.T, convert func(M) V, omitted 
 func TestNoFieldIsLost(t *testing.T) {
 	type omitted = apifields.Omitted
 	checkJSON(t, NewTask, omitted{"only a lease has them": "Journal.version Journal.unchanged", "only a request sets it": "Dependency.ref"})
-	checkJSON(t, NewAlert, nil)
+	const onlyApply = "only 'rowlock apply' reads digests"
+	checkJSON(t, NewAlert, omitted{onlyApply: "Declaration.fields Alert.url_digest"})
 	checkJSON(t, NewBatch, omitted{"the error is a released string": "Status.code Status.reason"})
 	checkJSON(t, NewCaller, nil)
 	checkJSON(t, NewCluster, omitted{
@@ -35,11 +36,12 @@ func TestNoFieldIsLost(t *testing.T) {
 	})
 	checkJSON(t, NewExplanation, omitted{"'task get' shows it": "ExplainTaskResponse.task"})
 	checkJSON(t, NewFairKey, nil)
-	checkJSON(t, NewQueue, nil)
-	checkJSON(t, NewQuota, nil)
+	checkJSON(t, NewQueue, omitted{onlyApply: "Declaration.fields"})
+	checkJSON(t, NewQuota, omitted{"managed_by is its owner": "Quota.declared"})
 	checkJSON(t, NewSchedule, omitted{
 		"the servers do not set them in a schedule": `NewTask.payload_json NewTask.run_at NewTask.depends_on NewTask.batch_id
 			NewTask.added_by Dependency.task_id`,
+		onlyApply: "Declaration.fields",
 	})
 	checkJSON(t, NewToken, nil)
 	checkJSON(t, NewWorker, omitted{

@@ -24,6 +24,7 @@ const (
 	ExitNotFound    = 3
 	ExitRefused     = 4
 	ExitUnavailable = 5
+	ExitDiffers     = 6 // a dry run of 'rowlock apply' has found changes or drift
 )
 
 // ExitError makes the program exit with Code. Text is empty if the command's output has already

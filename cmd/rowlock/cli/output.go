@@ -56,6 +56,9 @@ func (o *Output) Line(value any) error { return render.Line(o.w, o.format, value
 // To returns an Output with the same format that writes to w.
 func (o *Output) To(w io.Writer) *Output { return &Output{w: w, format: o.format} }
 
+// Format returns the selected format.
+func (o *Output) Format() render.Format { return o.format }
+
 // People reports whether the format is the human-readable table.
 func (o *Output) People() bool { return o.format == render.People }
 

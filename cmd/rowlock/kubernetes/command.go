@@ -23,14 +23,14 @@ const (
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "kubernetes",
-		Short: "Generate credentials and apply quotas for the Helm chart",
-		Long: `Generate credentials and apply quotas. The Jobs of the Helm chart run these commands. 'secrets' and 'tokens' work
-only in a pod whose service account can create Secrets, and can get and patch the named ones.
+		Short: "Generate credentials for the Helm chart",
+		Long: `Generate credentials. The Jobs of the Helm chart run these commands. They work only in a pod whose service
+account can create Secrets, and can get and patch the named ones.
 
 Generated Secrets have the label ` + generatedLabel + `. Secrets without it are never changed.`,
 		Example: "  rowlock kubernetes secrets --namespace rowlock --token-secret rowlock-token",
 	}
-	cmd.AddCommand(secretsCommand(p), tokensCommand(p, newGenerator), quotasCommand(p))
+	cmd.AddCommand(secretsCommand(p), tokensCommand(p, newGenerator))
 	return cmd
 }
 

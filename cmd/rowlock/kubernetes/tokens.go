@@ -3,15 +3,22 @@ package kubernetes
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
+
+// startPatience lets the members start. If they take longer, Kubernetes restarts the command.
+const startPatience = 2 * time.Minute
 
 func tokensCommand(p *cli.Program, open func(p *cli.Program, namespace string) (*generator, error)) *cobra.Command {
 	cmd := &cobra.Command{
@@ -38,8 +45,11 @@ instead if that name has any role other than ROLE.`,
 		if err != nil {
 			return err
 		}
-		return whenReady(p, cmd, connect, func(ctx context.Context, c *cli.Connection) (ready bool, err error) {
+		return connect.RunWhenReady(cmd, startPatience, func(ctx context.Context, c *cli.Connection) (ready bool, err error) {
 			known, err := listTokens(ctx, c.AccessAPI)
+			if errors.Is(err, client.ErrDenied) { // If the credentials are being replaced, the Job's restart tries again.
+				return false, fmt.Errorf("the cluster rejected this command's credentials, which must be the bootstrap token or an admin's: %w", err)
+			}
 			ready = err == nil
 			for i := 0; err == nil && i < len(args); i++ {
 				name, role, _ := strings.Cut(args[i], "=")

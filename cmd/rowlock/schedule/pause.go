@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/fanout"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -84,7 +85,7 @@ func changeAll(ctx context.Context, c *cli.Connection, names []string, change ch
 
 func getAll(ctx context.Context, c *cli.Connection, names []string) ([]*rowlockv1.Schedule, error) {
 	schedules := make([]*rowlockv1.Schedule, len(names))
-	err := forEachConcurrently(ctx, len(names), func(ctx context.Context, i int) error {
+	err := fanout.Each(ctx, len(names), func(ctx context.Context, i int) error {
 		resp, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: names[i]})
 		schedules[i] = resp.GetSchedule()
 		return err

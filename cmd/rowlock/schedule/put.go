@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/clusterfile"
 	"github.com/rowlock/rowlock/internal/taskfile"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -131,7 +132,7 @@ type scheduleFlags struct {
 	// When the schedule ticks.
 	cron    []string
 	dialect string
-	every   interval
+	every   clusterfile.Interval
 	except  []string
 	zone    string
 	jitter  time.Duration
@@ -319,7 +320,8 @@ func (s *scheduleFlags) requestFromFlags(
 	return s.putRequest(schedule), nil
 }
 
-// putRequest returns the request that stores a schedule.
+// putRequest returns the request that stores a schedule. If the schedule was read from the servers, the
+// request is conditional, and keeps its declaration.
 func (s *scheduleFlags) putRequest(schedule *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest {
 	return &rowlockv1.PutScheduleRequest{
 		Name:            schedule.GetName(),
@@ -334,6 +336,8 @@ func (s *scheduleFlags) putRequest(schedule *rowlockv1.Schedule) *rowlockv1.PutS
 		MaxFailures:     schedule.GetMaxFailures(),
 		DeadlineSeconds: schedule.GetDeadlineSeconds(),
 		Paused:          schedule.GetPaused(),
+		Etag:            schedule.GetEtag(),
+		Declared:        schedule.GetDeclared(),
 		DryRun:          s.dryRun,
 		RequestId:       cli.NewRequestID(),
 	}
@@ -412,7 +416,7 @@ func (s *scheduleFlags) applyDurations(flags *pflag.FlagSet, schedule *rowlockv1
 func (s *scheduleFlags) applyTiming(
 	flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec,
 ) (err error) {
-	every := s.every.length
+	every := s.every.Length
 	tooShort := flags.Changed("every") && every < time.Second
 	if tooShort || every%time.Second != 0 {
 		return cli.Usagef("--every %s: want whole seconds, at least 1s", every)

@@ -2,21 +2,22 @@ package schedule
 
 import (
 	"context"
-	"fmt"
 	"maps"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 // The API can only store a whole schedule. 'rowlock schedule set' therefore reads the schedule,
-// applies the flags that were given, and stores the result. A schedule's template is the task,
-// workflow or batch that each of its ticks enqueues.
+// applies the flags that were given, and stores the result on the condition that the schedule has not
+// changed. If it has, the command starts again. A schedule's template is the task, workflow or batch
+// that each of its ticks enqueues.
 
 func setCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
@@ -49,36 +50,45 @@ failure handler and its queue, and --on-failure none removes them.`,
 			return err
 		}
 
-		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			req := &rowlockv1.GetScheduleRequest{Name: args[0]}
-			resp, err := c.ScheduleAPI.GetSchedule(ctx, req)
-			if err != nil {
+		// A file is read once, because it may be stdin.
+		var group *rowlockv1.Schedule
+		if cmd.Flags().Changed("workflow") || cmd.Flags().Changed("batch") {
+			group = &rowlockv1.Schedule{}
+			if err := cli.AtMostOne(cmd.Flags(), "workflow", "batch"); err != nil {
 				return err
 			}
-
-			schedule := resp.GetSchedule()
+			if err := given.readTemplate(p, cmd.Flags(), group, args[1:]); err != nil {
+				return err
+			}
+		}
+		edit := func(schedule *rowlockv1.Schedule) error {
 			if err := given.applySettings(cmd.Flags(), schedule); err != nil {
 				return err
 			}
-			err = given.updateTemplate(p, cmd.Flags(), schedule, taskChanges, args[1:])
-			if err != nil {
-				return err
+			if group == nil {
+				return given.updateTask(cmd.Flags(), schedule, taskChanges, args[1:])
 			}
-			stored, err := send(ctx, p, c, given.putRequest(schedule))
-			if err != nil {
-				return err
-			}
+			schedule.Task = nil
+			schedule.Workflow = group.GetWorkflow()
+			schedule.Batch = group.GetBatch()
+			return nil
+		}
 
-			// Storing the schedule adds one to its revision, or nothing if the schedule is
-			// unchanged. A larger difference means that another client changed the schedule between
-			// the read and the write above, and that its change is lost.
-			overwroteChange := stored.GetRevision()-schedule.GetRevision() > 1
-			if !given.dryRun && overwroteChange {
-				fmt.Fprintf(p.Stderr,
-					"This update overwrote a concurrent change to schedule %s: review the result.\n",
-					args[0])
-			}
-			return printSchedule(p, out, stored)
+		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			return client.RetryChanged(ctx, func() error {
+				resp, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0]})
+				if err != nil {
+					return err
+				}
+				if err := edit(resp.GetSchedule()); err != nil {
+					return err
+				}
+				stored, err := send(ctx, p, c, given.putRequest(resp.GetSchedule()))
+				if err != nil {
+					return err
+				}
+				return printSchedule(p, out, stored)
+			})
 		})
 	}
 	return cmd
@@ -98,17 +108,11 @@ func (s *scheduleFlags) anyChanged(flags *pflag.FlagSet) (given bool) {
 	return given
 }
 
-// updateTemplate changes what each tick of schedule enqueues. --workflow and --batch replace the
-// whole template. Otherwise taskChanges, which holds the values of the task flags, is merged into
-// the existing task. queueArgs holds the command's QUEUE argument, and is empty if that was omitted.
-func (s *scheduleFlags) updateTemplate(
-	p *cli.Program, flags *pflag.FlagSet,
-	schedule *rowlockv1.Schedule, taskChanges *rowlockv1.NewTask, queueArgs []string,
+// updateTask merges taskChanges, which holds the values of the task flags, into the schedule's task.
+// queueArgs holds the command's QUEUE argument, and is empty if that was omitted.
+func (s *scheduleFlags) updateTask(
+	flags *pflag.FlagSet, schedule *rowlockv1.Schedule, taskChanges *rowlockv1.NewTask, queueArgs []string,
 ) error {
-	if flags.Changed("workflow") || flags.Changed("batch") {
-		return s.readTemplate(p, flags, schedule, queueArgs)
-	}
-
 	if template := schedule.GetTask(); template != nil {
 		mergeTask(flags, template, taskChanges)
 		if len(queueArgs) > 0 {

@@ -1,19 +1,24 @@
-package schedule
+package clusterfile
 
 import (
-	"io"
 	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/yamlfile"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func read(text string) ([]entry, error) {
-	return readFile(&cli.Program{Stdin: strings.NewReader(text), Stderr: io.Discard}, "-")
+// read reads a schedule file as the command line does.
+func read(file string) ([]Schedule, error) {
+	text, err := yamlfile.Read(strings.NewReader(file))
+	if err != nil {
+		return nil, err
+	}
+	schedules, _, err := ReadSchedules("-", text)
+	return schedules, err
 }
 
 func TestMalformedFilesAreRefused(t *testing.T) {
@@ -68,7 +73,7 @@ func TestResponsesAreRead(t *testing.T) {
 			} {
 				for _, form := range []protojson.MarshalOptions{{}, {UseProtoNames: true, EmitDefaultValues: true, Multiline: true}} {
 					entries, err := read(form.Format(message))
-					if err != nil || len(entries) != 1 || entries[0].abridged || !proto.Equal(templates(entries[0])[0], task) {
+					if err != nil || len(entries) != 1 || entries[0].Abridged || !proto.Equal(Templates(entries[0])[0], task) {
 						t.Errorf("%s is read as %v: %v", form.Format(message), entries, err)
 					}
 				}

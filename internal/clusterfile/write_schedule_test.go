@@ -1,17 +1,12 @@
-package schedule
+package clusterfile
 
 import (
-	"context"
+	"bytes"
 	"encoding/json"
-	"errors"
-	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -28,15 +23,15 @@ func TestDefinitionRoundTrip(t *testing.T) {
 			// Runtime state is not exported.
 			Revision: 7, LiveTasks: 3,
 		}
-		d, err := define(s)
+		d, err := DefineSchedule(s)
 		if err != nil {
 			t.Fatal(err)
 		}
-		text, err := json.Marshal([]definition{d})
+		text, err := json.Marshal([]ScheduleJSON{d})
 		if err != nil {
 			t.Fatal(err)
 		}
-		puts, err := readFile(&cli.Program{Stdin: strings.NewReader("\ufeff" + string(text))}, "-")
+		puts, err := read("\ufeff" + string(text))
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
@@ -66,7 +61,7 @@ func TestGroupRoundTrip(t *testing.T) {
 		"batch":    {Batch: &rowlockv1.ScheduledBatch{Name: "b", Tasks: []*rowlockv1.NewTask{task("", "1"), task("", "")}, OnDeath: task("", "2")}},
 	} {
 		s.Name, s.Spec = name, &rowlockv1.ScheduleSpec{Expression: "@daily"}
-		d, err := define(s)
+		d, err := DefineSchedule(s)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +69,7 @@ func TestGroupRoundTrip(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		puts, err := readFile(&cli.Program{Stdin: strings.NewReader(string(text))}, "-")
+		puts, err := read(string(text))
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
@@ -85,33 +80,10 @@ func TestGroupRoundTrip(t *testing.T) {
 	}
 }
 
-// TestSchedulesAreSentConcurrently checks that requests do not wait for each other, and that the first error is returned.
-func TestSchedulesAreSentConcurrently(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var arrived sync.WaitGroup
-		arrived.Add(maxConcurrentRequests)
-		err := forEachConcurrently(t.Context(), maxConcurrentRequests, func(context.Context, int) error {
-			arrived.Done()
-			arrived.Wait() // This deadlocks if the calls are sequential.
-			return nil
-		})
-		if err != nil {
-			t.Error(err)
-		}
-	})
-	refused := errors.New("refused")
-	if err := forEachConcurrently(t.Context(), 1000, func(ctx context.Context, i int) error {
-		if i == 3 {
-			return refused
-		}
-		<-ctx.Done()
-		return ctx.Err()
-	}); !errors.Is(err, refused) {
-		t.Errorf("got %v, want the first error", err)
-	}
-}
-
 func sameDefinition(a, b *rowlockv1.Schedule) bool {
-	fields, err := changedFields(a, b)
-	return err == nil && len(fields) == 0
+	first, _ := DefineSchedule(a)
+	second, _ := DefineSchedule(b)
+	firstText, _ := json.Marshal(first)
+	secondText, _ := json.Marshal(second)
+	return len(firstText) > 0 && bytes.Equal(firstText, secondText)
 }

@@ -1,12 +1,12 @@
-package schedule
+package clusterfile
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/test/randomyaml"
+	"github.com/rowlock/rowlock/internal/yamlfile"
 )
 
 // largeFile is a file with many keys, and a part of its error.
@@ -88,7 +88,7 @@ func (endless) Read(b []byte) (int, error) {
 }
 
 func TestEndlessInputIsRefused(t *testing.T) {
-	_, err := readFile(&cli.Program{Stdin: endless{}}, "-")
+	_, err := yamlfile.Read(endless{})
 	if want := "larger than the limit of 64 MiB"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}

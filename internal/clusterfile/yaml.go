@@ -1,8 +1,9 @@
-package schedule
+package clusterfile
 
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -17,7 +18,7 @@ import (
 // yamlValues visits each document of a YAML file, or each element if the document is a list. It
 // records in words each unquoted yes, no, on or off in a payload.
 func yamlValues(text []byte, words *booleanWords, visit visitor) error {
-	w := jsonWriter{words: words, anchors: map[anchorUse]span{}}
+	w := newJSONWriter(words)
 	nodes, err := parseYAML(&w.expander, text)
 	if err != nil {
 		return err
@@ -68,7 +69,7 @@ func parseYAML(expander *yamlfile.Expander, text []byte) (nodes []*yaml.Node, er
 		}
 	}
 	if empty {
-		return nil, errors.New("the file is empty")
+		return nil, errEmpty
 	}
 	return nodes, nil
 }
@@ -100,6 +101,10 @@ type jsonWriter struct {
 	// anchors locates the JSON of each anchor that was written. An alias copies it, so a file that
 	// expands too far is refused at once.
 	anchors map[anchorUse]span
+}
+
+func newJSONWriter(words *booleanWords) *jsonWriter {
+	return &jsonWriter{words: words, anchors: map[anchorUse]span{}}
 }
 
 // anchorUse includes the place, so that the words of an anchor are found when a payload uses it,
@@ -191,8 +196,6 @@ func (w *jsonWriter) scalar(node *yaml.Node, at place) error {
 }
 
 func (w *jsonWriter) text(s string) {
-	encoder := json.NewEncoder(w)
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(s)   // any string can be encoded
-	w.Truncate(w.Len() - 1) // the encoder's newline
+	quoted, _ := jsontext.AppendQuote(w.AvailableBuffer(), s) // the parser has checked that it is UTF-8
+	w.Write(quoted)
 }

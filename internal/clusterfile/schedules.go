@@ -1,19 +1,17 @@
-package schedule
+package clusterfile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/input/fields"
 	"github.com/rowlock/rowlock/internal/base/advice"
@@ -31,67 +29,56 @@ const maxNesting = 8
 // is slower than reading the file.
 const detectedBytes = 64 << 10
 
-// entry is a schedule that was read from a file.
-type entry struct {
+// Schedule is a schedule that was read from a schedule file.
+type Schedule struct {
 	*rowlockv1.PutScheduleRequest
-	// abridged is set if the entry is an API response without payloads, which may have come from a
-	// list. listed is set if it certainly came from a list.
-	abridged, listed bool
-	// morePages is set if the entry came from a list response that has a next page.
-	morePages bool
-	// importPrefix is set if 'schedule import' converted the entry.
-	importPrefix *string
+	At Position
+
+	// Abridged is set if the schedule is an API response without payloads, which may have come from a
+	// list. Listed is set if it certainly came from a list.
+	Abridged, Listed bool
+	// MorePages is set if it came from a list response that has a next page.
+	MorePages bool
+	// StatesPaused is set if it has the field paused, whatever its value.
+	StatesPaused bool
+	// ImportPrefix is set if 'schedule import' converted it.
+	ImportPrefix *string
 }
 
-// readText reads a file, or stdin for "-", as UTF-8.
-func readText(p *cli.Program, path string) ([]byte, error) {
-	if path == "-" {
-		return yamlfile.Read(p.Stdin)
-	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, errors.Unwrap(err)
-	}
-	defer file.Close()
-	return yamlfile.Read(file)
-}
+var (
+	errEmpty      = errors.New("the file is empty")
+	errNoTemplate = errors.New("one of task, workflow or batch is required")
+)
 
-// readFile reads the schedules of a JSON or YAML file: an array, or objects one after another. An
-// object is a schedule or a response of the API. It prints a warning if a payload may not be what
-// its author meant.
-func readFile(p *cli.Program, path string) ([]entry, error) {
-	text, err := readText(p, path)
-	if err != nil {
-		return nil, err
+// ReadSchedules reads a schedule file: an array, or objects one after another. An object is a schedule
+// or a response of the API. text must be UTF-8. The warning, if any, names the values in payloads
+// that may not be what their author meant.
+func ReadSchedules(path string, text []byte) (schedules []Schedule, warning string, err error) {
+	if len(bytes.TrimSpace(text)) == 0 {
+		return nil, "", errEmpty
 	}
 	var words booleanWords
-	entries, err := parseFile(path, text, &words)
-	if err == nil && len(words.seen) > 0 {
-		fmt.Fprintf(p.Stderr, "Warning: %s: these values in payloads are strings, not booleans: %s. Write true or false, or add quotes.\n",
-			path, &words)
-	}
-	return entries, err
-}
-
-func parseFile(path string, text []byte, words *booleanWords) (entries []entry, err error) {
-	if len(bytes.TrimSpace(text)) == 0 {
-		return nil, errors.New("the file is empty")
-	}
-	values := func(text []byte, visit visitor) error { return yamlValues(text, words, visit) }
+	values := func(text []byte, visit visitor) error { return yamlValues(text, &words, visit) }
 	if jsonStart.Match(text) {
 		values = jsonValues
 	}
-	entries, err = collect(text, values)
+	schedules, err = collect(path, text, values)
 	if err == nil {
-		return entries, nil
+		return schedules, words.warning(), nil
 	}
 	if format := cronfile.Detect(text[:min(len(text), detectedBytes)]); format != "" && !scheduleKey.Match(text) {
-		return nil, fmt.Errorf("this looks like a %s; convert it: rowlock schedule import %s > schedules.json", format, advice.ShellWord(path))
+		return nil, "", fmt.Errorf("this looks like a %s; convert it: rowlock schedule import %s > schedules.json", format, advice.ShellWord(path))
 	}
+	return nil, "", explainSyntax(text, err)
+}
+
+// explainSyntax adds to a syntax error why the text was read as JSON. It returns any other error,
+// including nil, unchanged.
+func explainSyntax(text []byte, err error) error {
 	if _, syntax := errors.AsType[*input.JSONError](err); syntax && jsonStart.Match(text) {
-		return nil, fmt.Errorf("%w (a file that starts with [ or { is read as JSON; start YAML with a line of ---)", err)
+		return fmt.Errorf("%w (a file that starts with [ or { is read as JSON; start YAML with a line of ---)", err)
 	}
-	return nil, err
+	return err
 }
 
 var (
@@ -111,14 +98,15 @@ func jsonValues(text []byte, visit visitor) error {
 }
 
 // collect reads the schedules in the values of a file, and refuses duplicate names.
-func collect(text []byte, values func([]byte, visitor) error) (entries []entry, err error) {
+func collect(path string, text []byte, values func([]byte, visitor) error) (entries []Schedule, err error) {
 	lines := map[string]int{}
 	err = values(text, func(line int, value []byte) error {
 		found, err := readValue(value, 0)
 		if err != nil {
 			return listKnownFields(err)
 		}
-		for _, e := range found {
+		for i, e := range found {
+			found[i].At = Position{path, line}
 			if first, seen := lines[e.GetName()]; seen {
 				return fmt.Errorf("the name %q is a duplicate of line %d", e.GetName(), first)
 			}
@@ -139,7 +127,7 @@ func members(text []byte) (map[string][]byte, error) {
 
 // readValue reads a schedule, or the response to a get, put or list. nesting is the number of
 // responses that enclose it.
-func readValue(text []byte, nesting int) (entries []entry, err error) {
+func readValue(text []byte, nesting int) (entries []Schedule, err error) {
 	if nesting > maxNesting {
 		return nil, fmt.Errorf(`"schedule" and "schedules" are nested too deeply: at most %d levels`, maxNesting)
 	}
@@ -157,7 +145,7 @@ func readValue(text []byte, nesting int) (entries []entry, err error) {
 		if name := object["name"]; err != nil && name != nil {
 			err = fmt.Errorf("schedule %.140s: %w", name, err)
 		}
-		return []entry{e}, err
+		return []Schedule{e}, err
 	}
 	if _, err := fields.Object(text, "schedules", "next_cursor", "nextCursor", "lag"); err != nil {
 		return nil, err
@@ -166,8 +154,8 @@ func readValue(text []byte, nesting int) (entries []entry, err error) {
 	err = fields.Elements(object["schedules"], func(_ int, element []byte) error {
 		found, err := readValue(element, nesting+1)
 		for _, e := range found {
-			e.listed = e.abridged
-			e.morePages = morePages
+			e.Listed = e.Abridged
+			e.MorePages = morePages
 			entries = append(entries, e)
 		}
 		return err
@@ -216,35 +204,40 @@ func fromAPI(object map[string][]byte, tasks []rawTask) bool {
 // encodedJSON reports whether a JSON value is a string with the base64 of a JSON object or array.
 func encodedJSON(value []byte) bool {
 	var text string
-	if json.Unmarshal(value, &text) != nil {
+	if !bytes.HasPrefix(value, []byte(`"`)) || json.Unmarshal(value, &text) != nil {
 		return false
 	}
 	decoded, err := base64.StdEncoding.DecodeString(text)
 	return err == nil && json.Valid(decoded) && strings.ContainsRune("{[", rune(decoded[0]))
 }
 
-func readSchedule(text []byte, object map[string][]byte) (e entry, err error) {
+// checkPayloadKeys refuses a payload that looks as if it was copied from a response of the API.
+func checkPayloadKeys(tasks []rawTask) error {
+	if slices.ContainsFunc(tasks, func(t rawTask) bool { return encodedJSON(t.Payload) }) {
+		return errors.New(`"payload" looks like base64: name it "payload_base64" to decode it, or "payload_json" to keep the string`)
+	}
+	return nil
+}
+
+func readSchedule(text []byte, object map[string][]byte) (e Schedule, err error) {
 	if given(object["redacted"]) {
 		return e, errors.New("it is redacted and lacks its payloads: get it with a token that has the reader role")
 	}
 	object = maps.Clone(object)
-	if prefix := object["import_prefix"]; prefix != nil && json.Unmarshal(prefix, &e.importPrefix) != nil {
+	if prefix := object["import_prefix"]; prefix != nil && json.Unmarshal(prefix, &e.ImportPrefix) != nil {
 		return e, errors.New("import_prefix: want a string")
 	}
-	delete(object, "import_prefix")
-	delete(object, "redacted")
+	for _, name := range []string{"import_prefix", "redacted", "etag", "declared"} {
+		delete(object, name)
+	}
+	e.StatesPaused = object["paused"] != nil
 	tasks := rawTasks(text)
 	made := &rowlockv1.PutScheduleRequest{}
-	switch {
-	case fromAPI(object, tasks):
-		e.abridged = !given(object["next_times"]) && !given(object["nextTimes"])
-		e.listed = given(object["next_at"]) || given(object["nextAt"])
-	case slices.ContainsFunc(tasks, func(t rawTask) bool { return encodedJSON(t.Payload) }):
-		return e, errors.New(`"payload" looks like base64: name it "payload_base64" to decode it, or "payload_json" to keep the string`)
-	default:
-		if err := cutTasks(object, made); err != nil {
-			return e, err
-		}
+	if fromAPI(object, tasks) {
+		e.Abridged = !given(object["next_times"]) && !given(object["nextTimes"])
+		e.Listed = given(object["next_at"]) || given(object["nextAt"])
+	} else if err := cmp.Or(checkPayloadKeys(tasks), cutTasks(object, made)); err != nil {
+		return e, err
 	}
 	var rest [][]byte
 	for _, name := range slices.Sorted(maps.Keys(object)) {
@@ -258,44 +251,22 @@ func readSchedule(text []byte, object map[string][]byte) (e entry, err error) {
 	switch {
 	case made.GetName() == "":
 		return e, errors.New("name is required")
-	case len(templates(made)) == 0:
-		return e, errors.New("one of task, workflow or batch is required")
+	case len(Templates(made)) == 0:
+		return e, errNoTemplate
 	case made.GetSpec() != nil:
 		made.Spec.Expression = normalizeIntervals(made.GetSpec().GetExpression())
 	}
 	e.PutScheduleRequest = made
-	e.abridged = e.abridged && !slices.ContainsFunc(templates(made), hasPayload)
+	e.Abridged = e.Abridged && !slices.ContainsFunc(Templates(made), HasPayload)
 	return e, nil
 }
 
-// normalizeIntervals rewrites @every durations that only the flags accept, such as 5min.
-func normalizeIntervals(expression string) string {
-	lines := strings.Split(expression, "\n")
-	for i, line := range lines {
-		if every, ok := cutInterval(line); ok {
-			if _, err := time.ParseDuration(strings.TrimSpace(strings.TrimPrefix(line, "@every"))); err != nil {
-				lines[i] = "@every " + every.String()
-			}
-		}
-	}
-	return strings.Join(lines, "\n")
-}
-
-// cutTasks parses the task, workflow or batch of object into the request, and deletes it from
-// object. It accepts the same formats as the commands that read task, workflow and batch files.
+// cutTasks parses the task, workflow or batch of object into the request, and deletes it from object.
 func cutTasks(object map[string][]byte, to *rowlockv1.PutScheduleRequest) error {
-	for name, read := range map[string]func(text []byte) error{
-		"task": func(text []byte) (err error) { to.Task, err = taskfile.Parse(text); return err },
-		"workflow": func(text []byte) error {
-			graph, err := taskfile.ParseGraph(text)
-			to.Workflow = &rowlockv1.ScheduledWorkflow{Name: graph.GetName(), Tasks: graph.GetTasks()}
-			return err
-		},
-		"batch": func(text []byte) (err error) { to.Batch, err = taskfile.ParseBatch(text); return err },
-	} {
+	for _, name := range []string{"task", "workflow", "batch"} {
 		if text := object[name]; text != nil && string(text) != "null" {
-			if err := read(text); err != nil {
-				return fmt.Errorf("%s: %w", name, err)
+			if err := readTemplate(to, name, text); err != nil {
+				return err
 			}
 		}
 		delete(object, name)
@@ -303,16 +274,24 @@ func cutTasks(object map[string][]byte, to *rowlockv1.PutScheduleRequest) error 
 	return nil
 }
 
-func hasPayload(t *rowlockv1.NewTask) bool { return len(t.GetPayload()) > 0 }
-
-// templates returns the tasks of a schedule, including callbacks, in a fixed order.
-func templates(s interface {
-	GetTask() *rowlockv1.NewTask
-	GetWorkflow() *rowlockv1.ScheduledWorkflow
-	GetBatch() *rowlockv1.ScheduledBatch
-}) []*rowlockv1.NewTask {
-	b := s.GetBatch()
-	all := []*rowlockv1.NewTask{s.GetTask(), b.GetOnSuccess(), b.GetOnDeath(), b.GetOnComplete()}
-	all = slices.Concat(all, s.GetWorkflow().GetTasks(), b.GetTasks())
-	return slices.DeleteFunc(all, func(t *rowlockv1.NewTask) bool { return t == nil })
+// readTemplate parses the field task, workflow or batch into the request. It accepts the same formats
+// as the commands that read task, workflow and batch files.
+func readTemplate(to *rowlockv1.PutScheduleRequest, name string, text []byte) (err error) {
+	switch name {
+	case "task":
+		to.Task, err = taskfile.Parse(text)
+	case "batch":
+		to.Batch, err = taskfile.ParseBatch(text)
+	default:
+		var graph *rowlockv1.EnqueueGraphRequest
+		graph, err = taskfile.ParseGraph(text)
+		to.Workflow = &rowlockv1.ScheduledWorkflow{Name: graph.GetName(), Tasks: graph.GetTasks()}
+	}
+	if inLine, ok := errors.AsType[*input.LineError](err); ok {
+		err = inLine.Err // the line counts from the start of text, not of the file
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return nil
 }

@@ -1,33 +1,27 @@
-package schedule
+package clusterfile
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 
-	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/cmd/rowlock/cli"
-	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// definition is a schedule in the format of a schedule file. It has the user's settings and no
-// runtime state.
-type definition struct {
+// ScheduleJSON is a schedule in the format of a file. It has the user's settings and no runtime state.
+type ScheduleJSON struct {
 	Name         string          `json:"name"`
 	Spec         json.RawMessage `json:"spec"`
 	Task         json.RawMessage `json:"task,omitempty"`
 	Workflow     *group          `json:"workflow,omitempty"`
 	Batch        *group          `json:"batch,omitempty"`
 	Misfire      json.RawMessage `json:"misfire,omitempty"`
-	Overlap      string          `json:"overlap"`
-	HistoryTicks uint32          `json:"history_ticks"`
+	Overlap      string          `json:"overlap,omitempty"`
+	HistoryTicks uint32          `json:"history_ticks,omitempty"`
 	MaxRuns      uint32          `json:"max_runs,omitempty"`
 	MaxFailures  uint32          `json:"max_failures,omitempty"`
 	Deadline     float64         `json:"deadline_seconds,omitempty"`
@@ -66,9 +60,9 @@ func defineGroup(name string, tasks []*rowlockv1.NewTask, callbacks ...*rowlockv
 	return g, nil
 }
 
-// define converts a schedule to its file format.
-func define(s *rowlockv1.Schedule) (definition, error) {
-	out := definition{
+// DefineSchedule converts a schedule to its file format.
+func DefineSchedule(s ScheduleMessage) (ScheduleJSON, error) {
+	out := ScheduleJSON{
 		Name: s.GetName(), Overlap: s.GetOverlap().String(), HistoryTicks: s.GetHistoryTicks(),
 		MaxRuns: s.GetMaxRuns(), MaxFailures: s.GetMaxFailures(), Deadline: s.GetDeadlineSeconds(), Paused: s.GetPaused(),
 	}
@@ -117,74 +111,4 @@ func defineTask(t *rowlockv1.NewTask) (json.RawMessage, error) {
 	}
 	object := bytes.TrimSuffix(bytes.TrimSpace(text), []byte("}")) // The object is never empty, because it has a queue.
 	return fmt.Appendf(nil, "%s,%q:%s}", object, key, value), nil
-}
-
-func exportCommand(p *cli.Program) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "export [NAME]...",
-		Short:   "Export schedules for 'schedule apply'",
-		Example: "  rowlock schedule export > schedules.json\n  rowlock schedule export nightly",
-	}
-	connect := p.ClientFlags(cmd.Flags())
-	cmd.RunE = func(cmd *cobra.Command, names []string) error {
-		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) (err error) {
-			if len(names) == 0 {
-				if names, err = allNames(ctx, c); err != nil {
-					return err
-				}
-			}
-			list := make([]definition, len(names))
-			err = forEachConcurrently(ctx, len(names), func(ctx context.Context, i int) error {
-				resp, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: names[i]})
-				if resp.GetSchedule().GetRedacted() {
-					return cli.Exitf(cli.ExitRefused, "this token may not read the payloads of schedule %s: an export requires the reader role", names[i])
-				}
-				if err == nil {
-					list[i], err = define(resp.GetSchedule())
-				}
-				return err
-			})
-			if err != nil {
-				return err
-			}
-			return render.Write(cli.Exact(p.Stdout), render.JSON, list)
-		})
-	}
-	return cmd
-}
-
-// maxConcurrentRequests is the number of schedules that are fetched, validated or stored at once.
-// The servers commit concurrent writes together.
-const maxConcurrentRequests = 64
-
-// forEachConcurrently calls do for each index in [0, n) concurrently, and stops at the first error.
-func forEachConcurrently(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
-	calls, ctx := errgroup.WithContext(ctx)
-	calls.SetLimit(maxConcurrentRequests)
-	for i := 0; i < n && ctx.Err() == nil; i++ {
-		calls.Go(func() error { return do(ctx, i) })
-	}
-	return calls.Wait()
-}
-
-func listAll(ctx context.Context, c *cli.Connection, prefix string) (all []*rowlockv1.Schedule, err error) {
-	for cursor := ""; ; {
-		page, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{Limit: 1000, Cursor: cursor, Prefix: prefix})
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, page.GetSchedules()...)
-		cursor = page.GetNextCursor()
-		if cursor == "" {
-			return all, nil
-		}
-	}
-}
-
-func allNames(ctx context.Context, c *cli.Connection) (names []string, err error) {
-	all, err := listAll(ctx, c, "")
-	for _, s := range all {
-		names = append(names, s.GetName())
-	}
-	return names, err
 }

@@ -1,4 +1,4 @@
-package schedule
+package clusterfile
 
 import (
 	"encoding/json"
@@ -37,7 +37,7 @@ func (o objects) add(role string, value any) {
 // TestExampleHasTheKnownFields adds an unknown field to each object of the manual's example. The error must list exactly the fields that
 // the example shows for such objects. test/docs/runbook applies the example.
 func TestExampleHasTheKnownFields(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/reference/schedules.md")
+	page, err := os.ReadFile("../../docs/reference/schedules.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package schedule
+package clusterfile
 
 import (
 	"bytes"
@@ -7,7 +7,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/render"
 )
 
@@ -65,7 +64,7 @@ func TestYAMLAndJSONGiveTheSamePayload(t *testing.T) {
 	payloads := rapid.MapOf(rapid.StringMatching(`[a-z0-9 :#]{0,5}`), rapid.SliceOf(scalar))
 	rapid.Check(t, func(t *rapid.T) {
 		file := map[string]any{"name": "a", "task": map[string]any{"queue": "q", "payload": payloads.Draw(t, "payload")}}
-		payloadIn := func(format render.Format) string {
+		payloadIn := func(format render.Format) []byte {
 			var text bytes.Buffer
 			if err := render.Write(&text, format, file); err != nil {
 				t.Fatal(err)
@@ -74,9 +73,9 @@ func TestYAMLAndJSONGiveTheSamePayload(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", &text, err)
 			}
-			return compactJSON(entries[0].GetTask().GetPayload())
+			return entries[0].GetTask().GetPayload()
 		}
-		if got, want := payloadIn(render.YAML), payloadIn(render.JSON); got != want {
+		if got, want := payloadIn(render.YAML), payloadIn(render.JSON); !SameJSON(got, want) {
 			t.Fatalf("got %s, want %s", got, want)
 		}
 	})
@@ -103,13 +102,12 @@ func TestUnquotedBooleanWordsInPayloadsAreNamed(t *testing.T) {
 		task + "kind: on\n  labels: {payload: no}\n  require: {payload: no}": "",
 		`{"name": "a", "task": {"queue": "q", "payload": "no"}}`:             "",
 	} {
-		var stderr strings.Builder
-		if _, err := readFile(&cli.Program{Stdin: strings.NewReader(text), Stderr: &stderr}, "-"); err != nil {
+		_, got, err := ReadSchedules("-", []byte(text))
+		if err != nil {
 			t.Errorf("%q: %v", text, err)
 		}
-		got := stderr.String()
-		if want == "" && got != "" || want != "" && (!strings.Contains(got, ": "+want+". ") || strings.Count(got, "\n") != 1) {
-			t.Errorf("%q: got the warning %q, want one line with %q", text, got, want)
+		if want == "" && got != "" || want != "" && !strings.Contains(got, ": "+want+". ") {
+			t.Errorf("%q: got the warning %q, want one with %q", text, got, want)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package schedule
+package clusterfile
 
 import (
 	"errors"
@@ -9,9 +9,9 @@ import (
 	"github.com/rowlock/rowlock/input/fields"
 )
 
-// scheduleFields are the settings of a schedule. The request that a file is read into also has
-// status fields, which it ignores.
-const scheduleFields = "name spec task workflow batch misfire overlap deadline_seconds history_ticks max_runs max_failures paused"
+// scheduleFields are the settings of a schedule, apart from its name. The request that a file is read
+// into also has status fields, which it ignores.
+var scheduleFields = strings.Fields("spec task workflow batch misfire overlap deadline_seconds history_ticks max_runs max_failures paused")
 
 // unusableFields are the fields of a task or dependency that refer to one moment or to existing
 // tasks, so that no schedule can use them.
@@ -24,7 +24,7 @@ func explainUnknown(err error) error {
 		return err
 	}
 	if _, nested := errors.AsType[*fields.Error](err); !nested {
-		unknown.Known = scheduleFields
+		unknown.Known = "name " + strings.Join(scheduleFields, " ")
 	}
 	if unknown.Name == "cron" { // the name of the flag
 		unknown.Where = `{"spec": {"expression": …}}`

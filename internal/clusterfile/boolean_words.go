@@ -1,4 +1,4 @@
-package schedule
+package clusterfile
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// place is the part of a schedule file in which a value is.
+// place is the part of a file in which a value is.
 type place int
 
 const (
@@ -56,10 +56,14 @@ func (b *booleanWords) add(node *yaml.Node) {
 	}
 }
 
-func (b *booleanWords) String() string {
+// warning returns the warning about the words, or "" if there are none.
+func (b *booleanWords) warning() string {
+	if len(b.seen) == 0 {
+		return ""
+	}
 	list := strings.Join(b.first, ", ")
 	if more := len(b.seen) - len(b.first); more > 0 {
 		list += fmt.Sprintf(" and %d more", more)
 	}
-	return list
+	return "these values in payloads are strings, not booleans: " + list + ". Write true or false, or add quotes"
 }
