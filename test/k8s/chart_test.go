@@ -124,7 +124,7 @@ func TestLint(t *testing.T) {
 
 // TestArgoSyncEnds checks that Argo CD applies everything in one step, and waits only for hooks that have a deadline.
 func TestArgoSyncEnds(t *testing.T) {
-	files, err := render(t, "{rollout: {admissionPolicy: true}, quotas: []}")
+	files, err := render(t, "{rollout: {admissionPolicy: true}, config: {}}")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,46 +4,56 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 )
 
-// quotaJob returns the chart's Job for some values.
-func quotaJob(t *testing.T, values string) *batchv1.Job {
+// applyJob returns the chart's Job for some values, and the cluster file that it applies.
+func applyJob(t *testing.T, values string) (job *batchv1.Job, file string) {
 	t.Helper()
 	files, err := render(t, values)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, text, _ := strings.Cut(files["quotas.yaml"], "\n---\n")
-	var job batchv1.Job
-	if err := yaml.UnmarshalStrict([]byte(text), &job); err != nil || job.Kind != "Job" {
-		t.Fatalf("got %q and error %v, want a Job", text, err)
+	documents := strings.Split(files["apply.yaml"], "\n---\n")
+	if len(documents) != 3 {
+		t.Fatalf("got %q, want a ServiceAccount, a ConfigMap and a Job", documents)
+	}
+	var configMap corev1.ConfigMap
+	if err := yaml.UnmarshalStrict([]byte(documents[1]), &configMap); err != nil {
+		t.Fatal(err)
+	}
+	job = &batchv1.Job{}
+	if err := yaml.UnmarshalStrict([]byte(documents[2]), job); err != nil {
+		t.Fatal(err)
 	}
 	if wrong := restricted(job.Name, &job.Spec.Template); len(wrong) > 0 {
 		t.Fatal(wrong)
 	}
-	return &job
+	return job, configMap.Data["config.json"]
 }
 
-// quotaServer is a real server to which the Job's command is applied.
-type quotaServer struct {
+// configServer is a real server to which the Job's command is applied.
+type configServer struct {
 	t             *testing.T
 	program, addr string
 }
 
-func startQuotaServer(t *testing.T) *quotaServer {
+func startConfigServer(t *testing.T) *configServer {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &quotaServer{t, buildProgram(t), listener.Addr().String()}
+	s := &configServer{t, buildProgram(t), listener.Addr().String()}
 	listener.Close()
 	server := exec.CommandContext(t.Context(), s.program, "server", "--data-dir", t.TempDir(), "--bootstrap-expect=1",
 		"--api-addr", s.addr, "--http-addr=127.0.0.1:0", "--raft-addr=127.0.0.1:0")
@@ -54,7 +64,7 @@ func startQuotaServer(t *testing.T) *quotaServer {
 	return s
 }
 
-func (s *quotaServer) run(args ...string) string {
+func (s *configServer) run(args ...string) string {
 	s.t.Helper()
 	var stderr strings.Builder
 	cmd := exec.CommandContext(s.t.Context(), s.program, append(args, "--addr", s.addr)...)
@@ -67,14 +77,20 @@ func (s *quotaServer) run(args ...string) string {
 }
 
 // apply runs the Job, and checks its output and the resulting quotas.
-func (s *quotaServer) apply(values, wantOutput string, want ...string) {
+func (s *configServer) apply(values, wantOutput string, want ...string) {
 	s.t.Helper()
-	args := slices.DeleteFunc(quotaJob(s.t, values).Spec.Template.Spec.Containers[0].Args, func(arg string) bool {
-		return arg == "--addr=rowlock.rowlock.svc:7300"
+	job, text := applyJob(s.t, values)
+	file := filepath.Join(s.t.TempDir(), "config.json")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+	args := slices.DeleteFunc(job.Spec.Template.Spec.Containers[0].Args, func(arg string) bool {
+		return arg == "--addr=rowlock.rowlock.svc:7300" || arg == "--file=/etc/rowlock/apply/config.json"
 	})
-	if output := s.run(args...); output != wantOutput {
+	if output := s.run(append(args, "--file", file)...); output != wantOutput {
 		s.t.Errorf("%s: got the output %q, want %q", values, output, wantOutput)
 	}
+
 	var quotas []struct {
 		Pattern string
 		Limits  map[string]json.RawMessage
@@ -91,48 +107,48 @@ func (s *quotaServer) apply(values, wantOutput string, want ...string) {
 	}
 }
 
-func TestChartQuotas(t *testing.T) {
+func TestChartConfig(t *testing.T) {
 	t.Parallel()
 	const (
-		both = `quotas: [{pattern: "billing.*", maxMemory: 256Mi, maxPayloads: 10000000000, maxHistory: 1GB, maxQueues: 100, maxSchedules: 50,
-  maxRate: 500/m, maxRateBurst: 20}, {pattern: mail, maxRate: 5/s}]`
-		billing = `billing.* map[history_bytes:1000000000memory_bytes:268435456payload_bytes:10000000000queues:100` +
-			`rate:{"tasks":500,"per_seconds":60,"burst":20}schedules:50]`
-		mail   = `mail map[rate:{"tasks":5,"per_seconds":1}]`
-		manual = "manual map[queues:1]"
-		other  = "other map[queues:2]"
+		both = `config: {quotas: [{pattern: "billing.*", memory_bytes: 256Mi, payload_bytes: 10000000000, rate: 500/m}, {pattern: mail, queues: 5}],
+  schedules: [{name: report, spec: {expression: "@yearly"}, task: {queue: mail, payload: {day: "{{nominal_date}}"}}}]}`
+		billing = `billing.* map[memory_bytes:268435456payload_bytes:10000000000rate:{"tasks":500,"per_seconds":60}]`
+		manual  = "manual map[queues:1]"
 	)
-	s := startQuotaServer(t)
-	s.apply(both, "billing.*: set\nmail: set\n", billing, mail) // waits for the server
+	s := startConfigServer(t)
+	s.apply(both, "+ quota billing.*\n+ quota mail\n+ schedule report\n", billing, "mail map[queues:5]") // waits for the server
 	s.run("quota", "set", "manual", "--max-queues=1")
-	s.run("kubernetes", "quotas", `[{"pattern": "other", "maxQueues": 2}]`, "--managed-by=helm/other/rowlock")
-	s.apply(both, "", billing, mail, manual, other)
-
 	s.run("quota", "set", "mail", "--max-queues=7")
-	s.apply(both, "mail: set\n", billing, mail, manual, other)
-
-	s.run("quota", "set", "mail", "--max-queues=7") // the chart still manages it
-	s.apply(`quotas: [{pattern: "billing.*", maxQueues: 3}]`, "billing.*: set\nmail: deleted\n", "billing.* map[queues:3]", manual, other)
-	s.apply("quotas: []", "billing.*: deleted\n", manual, other)
+	s.apply(both, "! quota mail  queues: 7, file 5  (changed outside the file; kept)\n", billing, "mail map[queues:7]", manual)
+	s.apply("config: {}", "- quota billing.*\n- quota mail\n- schedule report\n", manual)
 }
 
-func TestChartQuotaValues(t *testing.T) {
+func TestChartConfigValues(t *testing.T) {
 	t.Parallel()
-	if files, err := render(t, ""); err != nil || files["quotas.yaml"] != "" {
-		t.Errorf("without quotas, got %q and error %v, want no Job", files["quotas.yaml"], err)
-	}
-	for values, want := range map[string]int{"quotas: []": 1, "{quotas: [], insecure: true}": 0} {
-		if got := len(quotaJob(t, values).Spec.Template.Spec.Volumes); got != want {
-			t.Errorf("%s: got %d volumes with credentials, want %d", values, got, want)
+	for _, values := range []string{"", "quotas: []"} {
+		if files, err := render(t, values); err != nil || files["apply.yaml"] != "" {
+			t.Errorf("%q: got %q and error %v, want no Job", values, files["apply.yaml"], err)
 		}
 	}
-	for _, quotas := range []string{
-		"{pattern: a}", "{maxQueues: 1, maxSchedules: 1}", "{pattern: a b, maxQueues: 1}", "{pattern: a, memory: 1Gi}",
-		"{pattern: a, maxMemory: 1G}", "{pattern: a, maxQueues: -1}", "{pattern: a, maxRate: fast}", "{pattern: a, maxRateBurst: 1}",
-		"{pattern: a, maxQueues: 1}, {pattern: a, maxQueues: 2}",
+	for values, want := range map[string]int{"config: {}": 2, "{config: {}, insecure: true}": 1} {
+		if job, _ := applyJob(t, values); len(job.Spec.Template.Spec.Volumes) != want {
+			t.Errorf("%s: got the volumes %v, want %d", values, job.Spec.Template.Spec.Volumes, want)
+		}
+	}
+
+	empty, _ := applyJob(t, "config: {}")
+	changed, _ := applyJob(t, "config: {queues: [{name: mail}]}")
+	if empty.Name == changed.Name {
+		t.Errorf("the Job keeps its name %s, so a change to the file would not run it again", empty.Name)
+	}
+
+	for values, want := range map[string]string{
+		"quotas: [{pattern: a, maxQueues: 1}]": "replaced by 'config'", // as with --reuse-values
+		"config: {owner: shop}":                "owner",
+		"config: {quotas: [{queues: 1}]}":      "pattern",
 	} {
-		if _, err := render(t, "quotas: ["+quotas+"]"); err == nil {
-			t.Errorf("%s: got no error", quotas)
+		if _, err := render(t, values); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", values, err, want)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // everyPod holds the values that add the optional pods.
-const everyPod = "quotas: []\nrecovery: {args: [check]}\n"
+const everyPod = "config: {}\nrecovery: {args: [check]}\n"
 
 // chartObject is a rendered object of any kind.
 type chartObject struct {

@@ -1,4 +1,4 @@
-{{/* The labels of the Jobs that generate credentials and apply quotas. No worker pool can have this name. */}}
+{{/* The labels of the Jobs that generate credentials and apply the cluster file. No worker pool can have this name. */}}
 {{- define "rowlock.jobLabels" -}}
 app.kubernetes.io/name: {{ include "rowlock.name" . }}
 app.kubernetes.io/component: credentials.job
@@ -22,10 +22,15 @@ limits:
   memory: 256Mi
 {{- end -}}
 
-{{/* The spec of a Job that runs 'rowlock kubernetes', from a list of the chart's context and the command's arguments. */}}
+{{/* The cluster file, which is the value 'config' with the release as its owner. */}}
+{{- define "rowlock.clusterFile" -}}
+{{- set (deepCopy (.Values.config | default dict)) "owner" (printf "helm/%s/%s" .Release.Namespace .Release.Name) | toRawJson -}}
+{{- end -}}
+
+{{/* The spec of a Job that runs 'rowlock apply' or 'rowlock kubernetes', from a list of the chart's context and the command's arguments. */}}
 {{- define "rowlock.jobSpec" -}}
 {{- $args := last . -}}
-{{- $quotas := eq (first $args) "quotas" -}}
+{{- $applies := eq (first $args) "apply" -}}
 {{- $connects := ne (first $args) "secrets" -}}
 {{- with first . -}}
 backoffLimit: 20
@@ -40,7 +45,7 @@ template:
     {{- end }}
   spec:
     restartPolicy: OnFailure
-    serviceAccountName: {{ include "rowlock.name" . }}-{{ ternary "quotas" "credentials" $quotas }}
+    serviceAccountName: {{ include "rowlock.name" . }}-{{ ternary "apply" "credentials" $applies }}
     enableServiceLinks: false
     {{- include "rowlock.pullSecrets" . | nindent 4 | trimSuffix "\n    " }}
     {{- include "rowlock.placement" .Values | nindent 4 | trimSuffix "\n    " }}
@@ -55,20 +60,43 @@ template:
         image: {{ include "rowlock.image" . }}
         imagePullPolicy: {{ .Values.image.pullPolicy }}
         args:
-          {{- concat (list "kubernetes") $args (ternary list (list (printf "--namespace=%s" .Release.Namespace)) $quotas) | toYaml | nindent 10 }}
+          {{- ternary $args (concat (list "kubernetes") $args (list (printf "--namespace=%s" .Release.Namespace))) $applies | toYaml | nindent 10 }}
         resources:
           {{- include "rowlock.jobResources" . | nindent 10 }}
         {{- include "rowlock.containerSecurity" (list .) | nindent 8 }}
-    {{- if and $connects (not .Values.insecure) }}
+    {{- $secure := and $connects (not .Values.insecure) }}
+    {{- if and $applies .Values.configSecret }}
+        envFrom:
+          - secretRef:
+              name: {{ .Values.configSecret | quote }}
+    {{- end }}
+    {{- if $secure }}
         env:
           - name: ROWLOCK_CREDENTIALS_DIR
             value: /etc/rowlock/credentials
+    {{- end }}
+    {{- if or $secure $applies }}
         volumeMounts:
+          {{- if $secure }}
           - name: credentials
             mountPath: /etc/rowlock/credentials
             readOnly: true
+          {{- end }}
+          {{- if $applies }}
+          - name: apply
+            mountPath: /etc/rowlock/apply
+            readOnly: true
+          {{- end }}
     volumes:
+      {{- if $secure }}
       {{- include "rowlock.credentials" . | nindent 6 }}
+      {{- end }}
+      {{- if $applies }}
+      # The Job's name depends on this text. The file's checksum: {{ include "rowlock.clusterFile" . | sha256sum }}
+      - name: apply
+        configMap:
+          name: {{ include "rowlock.name" . }}-apply
+      {{- end }}
     {{- end }}
 {{- end -}}
 {{- end -}}

@@ -1,25 +1,33 @@
 {{- /*
-The Job must also run after the last quota is removed from the values. The ServiceAccount, which has no permissions, records that the
-release has had quotas.
+A Job applies the value 'config' as a cluster file. It must also run after that value is removed, to prune what it declared. The
+ServiceAccount, which has no permissions, records that the release has had it.
 */ -}}
-{{- $name := include "rowlock.name" . -}}
-{{- if or (kindIs "slice" .Values.quotas) (lookup "v1" "ServiceAccount" .Release.Namespace (printf "%s-quotas" $name)) -}}
-{{- $patterns := dict -}}
-{{- range .Values.quotas -}}
-  {{- if hasKey $patterns .pattern }}{{ fail (printf "quotas: the pattern %s is listed twice" .pattern) }}{{ end -}}
-  {{- $_ := set $patterns .pattern true -}}
+{{- if .Values.quotas -}}
+  {{- fail "the value 'quotas' is replaced by 'config'. Move each quota to config.quotas, with the names memory_bytes, payload_bytes, history_bytes, queues, schedules and rate, and set 'quotas: []'. The cluster keeps its quotas meanwhile." -}}
 {{- end -}}
-{{- $addr := printf "--addr=%s.%s.svc:7300" $name .Release.Namespace -}}
-{{- $manager := printf "--managed-by=helm/%s/%s" .Release.Namespace .Release.Name -}}
+{{- $name := printf "%s-apply" (include "rowlock.name" .) -}}
+{{- if or (kindIs "map" .Values.config) (lookup "v1" "ServiceAccount" .Release.Namespace $name) -}}
+{{- $addr := printf "--addr=%s.%s.svc:7300" (include "rowlock.name" .) .Release.Namespace -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ $name }}-quotas
+  name: {{ $name }}
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" . | nindent 4 }}
     {{- include "rowlock.userLabels" (list $ 4) }}
 automountServiceAccountToken: false
 ---
-{{ include "rowlock.job" (list . (list "quotas" (toJson (.Values.quotas | default list)) $manager $addr)) }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels:
+    {{- include "rowlock.jobLabels" . | nindent 4 }}
+    {{- include "rowlock.userLabels" (list $ 4) }}
+data:
+  config.json: {{ include "rowlock.clusterFile" . | toJson }}
+---
+{{ include "rowlock.job" (list . (list "apply" "--file=/etc/rowlock/apply/config.json" "--prune" "--allow-empty" "--yes" "--wait=9m" $addr)) }}
 {{- end }}

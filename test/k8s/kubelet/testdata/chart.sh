@@ -39,13 +39,13 @@ fails rowlock enqueue shop --token-file shop.token
 )
 grep rowlock-renew schedules.json
 
-# An upgrade keeps the credentials. It sets the quotas in the values, and deletes those that are no longer there.
+# An upgrade keeps the credentials. It applies the value config, and prunes what is no longer there.
 before=$(kubectl get secret -n rowlock -l rowlock/generated -o yaml)
-doc deploy/helm/README.md#quotas >quotas.yaml
-helm upgrade rowlock deploy/helm -n rowlock --reuse-values -f quotas.yaml >/dev/null
+doc deploy/helm/README.md#queues-schedules-alerts-and-quotas >config.yaml
+helm upgrade rowlock deploy/helm -n rowlock --reuse-values -f config.yaml >/dev/null
 await prints '.[0].limits.queues == 100' member quota list -o json
-helm get values rowlock -n rowlock -o json | jq 'del(.quotas)' >no-quotas.json
-helm upgrade rowlock deploy/helm -n rowlock --reset-values -f no-quotas.json >/dev/null
+helm get values rowlock -n rowlock -o json | jq 'del(.config)' >no-config.json
+helm upgrade rowlock deploy/helm -n rowlock --reset-values -f no-config.json >/dev/null
 await prints 'length == 0' member quota list -o json
 doc deploy/helm/README.md#upgrade
 fails grep enqueue <(helm get notes rowlock -n rowlock) # the queues are in use by now
