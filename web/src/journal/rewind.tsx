@@ -32,6 +32,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
       throw e;
     });
     if (task_id !== task.id) go(href(["tasks", task_id]));
+    return task_id;
   };
   return (
     <Form
@@ -39,7 +40,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
       action={anyway ? "Run anyway" : "Retry"}
       danger
       blocked={hasSignals && !signals}
-      done={ended ? "Enqueued a new task" : "Retried the task"}
+      done={(id) => (id === task.id ? "Retried the task" : "Enqueued a new task")}
       run={run}
       close={close}
     >

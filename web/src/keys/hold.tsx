@@ -9,6 +9,7 @@ import { useGet, usePoll } from "../query";
 import { changeQueue } from "../queue/change";
 import { href } from "../route";
 import type { Breaker, Hold, HoldTarget, ListKeysResponse, Task } from "../schema";
+import { dateTime, unix } from "../time";
 import { ActionButton } from "../ui/action";
 import { Tag, Warning, When } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
@@ -49,6 +50,9 @@ const holdsOf = ({ holds, keys }: ListKeysResponse) => [...holds, ...keys.flatMa
 /** A longer hold replaces the reason too. That of a handler is not copied, because viewers may read only an operator's. */
 const reasonToKeep = (hold: Hold | null) => (hold && !hold.task_id ? hold.reason : "");
 
+/** Whether the hold in force is longer than the requested one. The margin covers the rounding of its times to milliseconds. */
+const outlasts = ({ set_at, until }: Hold, seconds = Infinity) => (until ? unix(until) - unix(set_at) : Infinity) > seconds + 0.002;
+
 function HoldForm({ queue, target, close }: { queue: string; target: HoldTarget | undefined; close: () => void }) {
   const { values, bind } = useDraft({ scope: "fair_key", name: "", minutes: "", reason: "" });
   const isNamed = values.scope !== "whole_queue";
@@ -58,7 +62,11 @@ function HoldForm({ queue, target, close }: { queue: string; target: HoldTarget 
   const run = async (request_id: string) => {
     const reason = values.reason.trim() || reasonToKeep(await findHold(queue, chosen));
     const for_seconds = optionalNumber(values.minutes, 60);
-    await changeQueue("queues/{name}:hold", { name: queue, target: chosen, for_seconds, reason, request_id });
+    const { hold } = await changeQueue("queues/{name}:hold", { name: queue, target: chosen, for_seconds, reason, request_id });
+    if (!hold) return note(`The hold on ${targetText(chosen)} has already ended`, true);
+    if (outlasts(hold, for_seconds)) {
+      return note(`An earlier hold on ${targetText(chosen)} stays until ${hold.until ? dateTime(hold.until) : "it is lifted"}`, true);
+    }
     const idle = await matchesNothing(queue, chosen).catch(() => false);
     note(`Holding ${targetText(chosen)}${idle ? ", but no pending or running task has it." : ""}`, idle);
   };

@@ -6,7 +6,7 @@ import { matchesWords, useListing } from "../listing";
 import { operate } from "../operate";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
-import type { Batch, BatchCallback, TaskState } from "../schema";
+import type { Batch, BatchCallback, CancelBatchResponse, TaskState } from "../schema";
 import { lastError } from "../task/give-up";
 import { TaskState as StateOfTask } from "../task/state";
 import { ActionButton } from "../ui/action";
@@ -28,6 +28,11 @@ const counts = (b: Batch) => ({
 
 /** A closed batch still has unfinished tasks. */
 const stateOf = (b: Batch) => b.outcome ?? (b.state === "closed" ? "running" : b.state);
+
+function cancellationText({ batch, tasks }: CancelBatchResponse): string {
+  if (num(tasks) > 0) return "Cancelling the batch";
+  return batch.cancel_requested ? "Cancelled the batch" : "The batch has already ended";
+}
 
 export function Batches({ route }: { route: Route }) {
   const id = route.path[1];
@@ -143,7 +148,7 @@ function One({ id }: { id: string }) {
                   action: "Cancel the batch",
                   danger: true,
                   run: (request_id) => post("batches/{id}:cancel", { id, request_id }),
-                  done: "Cancelling the batch",
+                  done: cancellationText,
                 })
               }
             >

@@ -110,7 +110,7 @@ function Actions({ workflow: w, steps }: { workflow: Workflow; steps: Task[] }) 
       action: "Cancel the workflow",
       danger: true,
       run: (request_id) => post("workflows/{id}:cancel", { id: w.id, request_id }),
-      done: "Cancelling the workflow",
+      done: ({ tasks }) => (tasks > 0 ? "Cancelling the workflow" : "The workflow has already ended"),
     });
   return (
     <>

@@ -9,7 +9,7 @@ import { finished } from "../filter";
 import { toFailure } from "../http";
 import { isSuspended } from "../journal/entries";
 import { go, href } from "../route";
-import type { Task } from "../schema";
+import type { Task, TaskResult } from "../schema";
 import { correctTask, taskLike } from "../task-form";
 import { ActionButton } from "../ui/action";
 import { Button } from "../ui/basics";
@@ -26,7 +26,10 @@ async function change(action: "retry" | "delete", task: Task, request_id: string
   const result = onlyResult(await post(`tasks:${action}`, { ids: [task.id], request_id, ...options }));
   if (action === "delete") go(href("tasks"));
   else if (result?.new_id) go(href(["tasks", result.new_id]));
+  return result;
 }
+
+const retryText = (result: TaskResult | undefined) => (result?.new_id ? "Enqueued a new task" : "Retried the task");
 
 /** Confirms the retry of a finished task, of a step with dependents, or of a task that the server has `refused` for an unmet dependency. */
 function RetryForm({ task, refused, close }: { task: Task; refused: boolean; close: () => void }) {
@@ -34,8 +37,9 @@ function RetryForm({ task, refused, close }: { task: Task; refused: boolean; clo
   const { anyway, guarded } = useRetryGuard(refused);
   const dependents = useDependents(task);
   const run = async (request: string) => {
-    await guarded(task, (guard) => change("retry", task, request, guard));
+    const result = await guarded(task, (guard) => change("retry", task, request, guard));
     await dependents.retry(request);
+    return result;
   };
   return (
     <Form
@@ -44,7 +48,7 @@ function RetryForm({ task, refused, close }: { task: Task; refused: boolean; clo
       danger={anyway || copies}
       blocked={dependents.loading}
       run={run}
-      done={copies ? "Enqueued a new task" : "Retried the task"}
+      done={retryText}
       close={close}
     >
       {anyway && <DependencyWarning task={task} />}
@@ -66,7 +70,7 @@ export function TaskActions({ task }: { task: Task }) {
   const runRetry = async (request: string) => {
     if ((await findDependents(task)).length > 0) return confirmRetry();
     await change("retry", task, request, guardOf(task)).then(
-      () => note("Retried the task"),
+      (result) => note(retryText(result)),
       (e) => (isUnmetDependency(toFailure(e)) ? confirmRetry(true) : Promise.reject(e)),
     );
   };

@@ -79,17 +79,18 @@ export function Dialogs() {
   );
 }
 
-interface Question {
+interface Question<Answer> {
   title: string;
   text?: ComponentChildren;
   action: string;
   danger?: boolean;
-  run: Run;
-  done?: string;
+  run: Run<Answer>;
+  /** The notification after success. It is a function of the server's answer if a request can succeed in different ways. */
+  done?: string | ((answer: Answer) => string);
 }
 
 /** Asks for confirmation of a change that cannot be undone or affects many tasks. */
-export function ask({ text, ...question }: Question) {
+export function ask<Answer>({ text, ...question }: Question<Answer>) {
   show((close) => (
     <Form {...question} close={close}>
       {text && <p>{text}</p>}
@@ -97,7 +98,7 @@ export function ask({ text, ...question }: Question) {
   ));
 }
 
-interface FormProps extends Omit<Question, "text"> {
+interface FormProps<Answer> extends Omit<Question<Answer>, "text"> {
   blocked?: boolean;
   close: () => void;
   /** A validation error that is known before the form is submitted. */
@@ -106,17 +107,21 @@ interface FormProps extends Omit<Question, "text"> {
 }
 
 /** The form of a dialog. It stays open until the request succeeds, and shows an error next to the field that it names. */
-export function Form({ title, action, danger, blocked, close, run, done, refused = "", children }: FormProps) {
+export function Form<Answer>({ title, action, danger, blocked, close, run, done, refused = "", children }: FormProps<Answer>) {
   const mutation = useMutation(run, {
-    onSuccess() {
+    onSuccess(answer) {
       close();
-      if (done) note(done);
+      if (done) note(typeof done === "string" ? done : done(answer));
     },
   });
   const box = useRef<HTMLFormElement>(null);
   const [fields] = useState(() => new Map<string, Wording>());
   const [stopped, setStopped] = useState<{ at: Element }>(); // a new object for each attempt to submit
   const refusal = restate(mutation.error?.message ?? refused, fields);
+  useLayoutEffect(() => {
+    // After Enter in a long form, the error would be out of sight.
+    if (mutation.error && !refusal.field) box.current?.querySelector("footer")?.scrollIntoView({ block: "nearest" });
+  }, [mutation.error]);
   const stop = (e: Event) => {
     const at = box.current?.querySelector(".field :invalid");
     if (!at) return;
