@@ -44,7 +44,8 @@ export const session = {
     const [successor] = successors();
     if (successor) return this.signIn(successor);
     this.expired ||= this.cookie;
+    if (this.prompt.value) return; // the sign-in page reports its own failures
     if (token) this.signOut("The token has expired or was revoked.");
-    else if (!this.prompt.value) this.signOut(this.expired ? "Your session has expired." : "This server requires a token.");
+    else this.signOut(this.expired ? "Your session has expired." : "This server requires a token.");
   },
 };

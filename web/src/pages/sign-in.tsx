@@ -9,6 +9,8 @@ import { Field } from "../ui/field";
 import { Mark } from "../ui/mark";
 import "./sign-in.css";
 
+const invalid = "The token is invalid.";
+
 export function SignIn({ why }: { why: string }) {
   const [providers, setProviders] = useState<string[]>([]);
   const [token, set] = useState("");
@@ -32,6 +34,7 @@ export function SignIn({ why }: { why: string }) {
   }, []);
   const submit = async (e: Event) => {
     e.preventDefault();
+    if (/[^!-~]/.test(token.trim())) return setError(invalid); // fetch would refuse the header
     setBusy(true);
     setError("");
     const before = session.token;
@@ -42,7 +45,7 @@ export function SignIn({ why }: { why: string }) {
     } catch (e) {
       session.token = before;
       const refused = e instanceof Failure && e.status === 401;
-      setError(refused ? "The token is invalid." : toFailure(e).message);
+      setError(refused ? invalid : toFailure(e).message);
       setBusy(false);
     }
   };
