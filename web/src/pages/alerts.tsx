@@ -5,6 +5,7 @@ import { del, post } from "../api";
 import { count, duration, plural } from "../format";
 import { AllClear } from "../health/verdict";
 import { unlessRemoved } from "../mutation";
+import { ManagedBy, mayUndo } from "../owner";
 import { useGet } from "../query";
 import type { Alert } from "../schema";
 import { ActionButton } from "../ui/action";
@@ -69,13 +70,14 @@ export function Alerts() {
 
 function Row({ alert: a }: { alert: Alert }) {
   const { name, ended_causes: ended = [] } = a;
+  const effect =
+    a.causes.length + ended.length > 0
+      ? "Its webhook will receive no more notifications, not even a resolution. Close the open incident in the receiver yourself."
+      : "Its webhook will receive no more notifications.";
   const remove = () =>
     ask({
       title: `Delete alert ${name}?`,
-      text:
-        a.causes.length + ended.length > 0
-          ? "Its webhook will receive no more notifications, not even a resolution. Close the open incident in the receiver yourself."
-          : "Its webhook will receive no more notifications.",
+      text: `${effect} ${mayUndo(a)}`,
       action: "Delete",
       danger: true,
       run: (_, repeated) => del("alerts/{name}", { name }).catch(unlessRemoved(repeated)),
@@ -86,6 +88,7 @@ function Row({ alert: a }: { alert: Alert }) {
       <th scope="row">
         {name}
         <div class="faint">{a.queues.join(", ") || "All queues"}</div>
+        <ManagedBy of={a} />
       </th>
       <td class="prose">
         {a.causes.length + ended.length === 0 && <AllClear>Not firing</AllClear>}

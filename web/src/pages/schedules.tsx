@@ -5,6 +5,7 @@ import { showTasks } from "../filter";
 import { count, duration, plural, quote } from "../format";
 import { Explanation, Finding, Verdict } from "../health/verdict";
 import { matchesWords, useListing } from "../listing";
+import { mayUndo, ownerOf } from "../owner";
 import { useGet } from "../query";
 import { go, href, type Route } from "../route";
 import { backfill } from "../schedule/backfill";
@@ -272,7 +273,7 @@ function One({ name }: { name: string }) {
             onClick={() =>
               ask({
                 title: `Delete the schedule ${s.name}?`,
-                text: "Its history will be deleted too. Tasks that it has already enqueued are not affected.",
+                text: `Its history will be deleted too. Tasks that it has already enqueued are not affected. ${mayUndo(s)}`,
                 action: "Delete",
                 danger: true,
                 run: remove,
@@ -320,6 +321,7 @@ function One({ name }: { name: string }) {
               <Fact name="Enqueues">
                 <Template of={s} />
               </Fact>
+              <Fact name="Managed by">{ownerOf(s)}</Fact>
               <Fact name="Paused">{s.health?.pause && <When at={s.health.pause.at} />}</Fact>
               <Fact name="Acknowledged">{s.health?.acknowledgement && <When at={s.health.acknowledgement.at} />}</Fact>
               <Fact name="Priority">{s.task?.priority}</Fact>

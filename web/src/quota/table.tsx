@@ -5,11 +5,12 @@ import { isAdmin } from "../access";
 import { del } from "../api";
 import { num } from "../format";
 import { Verdict } from "../health/verdict";
+import { ManagedBy, mayUndo } from "../owner";
 import { rateText } from "../queue-marks";
 import type { Quota } from "../schema";
 import { Button } from "../ui/basics";
 import { ask } from "../ui/dialog";
-import { editQuota, managedNote } from "./form";
+import { editQuota } from "./form";
 import { type Amount, amounts, healthOf, isNearlyUsed, refuses } from "./limits";
 import "./table.css";
 
@@ -47,7 +48,7 @@ function Row({ quota: q }: { quota: Quota }) {
   const remove = () =>
     ask({
       title: `Delete quota ${pattern}?`,
-      text: `Its queues and tasks remain, without these limits. ${managedNote(q)}`,
+      text: `Its queues and tasks remain, without these limits. ${mayUndo(q)}`,
       action: "Delete",
       danger: true,
       run: (request_id) => del("quotas/{pattern}", { pattern, request_id }),
@@ -58,7 +59,7 @@ function Row({ quota: q }: { quota: Quota }) {
       <th scope="row">
         {pattern} <Verdict of={health} />
         {health.unhealthy && <div class="faint">{health.reason}</div>}
-        {q.managed_by && <div class="faint">Managed by {q.managed_by}</div>}
+        <ManagedBy of={q} />
       </th>
       {amounts.map((a) => (
         <Use key={a.field} quota={q} amount={a} />
