@@ -3,6 +3,7 @@
 import { put } from "./api";
 import { findInList } from "./listing";
 import { readName } from "./name";
+import { OwnerNote } from "./owner";
 import type { Alert } from "./schema";
 import { Form, show } from "./ui/dialog";
 import { listProblem, namesIn, optionalNumber, optionalText, useDraft } from "./ui/draft";
@@ -24,7 +25,6 @@ const fieldsOf = (alert: Alert | undefined) => ({
   output: alert?.omit_output === false ? "send" : "omit",
   format: alert?.format ?? "json",
   url: "",
-  host: URL.parse(alert?.webhook ?? "")?.hostname, // all that the API tells of the URL
 });
 
 const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
@@ -37,7 +37,6 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
   omit_output: f.output === "omit",
   format: f.format,
   url: readName(f.url),
-  host: f.host,
 });
 
 /** PutAlert replaces the whole alert, so what was not changed is sent as it is stored. */
@@ -45,24 +44,18 @@ function storedSettings({ queues, schedules, failure_rate, age_seconds, dead_let
   return { queues, schedules, failure_rate, age_seconds, dead_letters, queue_warnings, format, omit_output };
 }
 
+const read = (name: string) => findInList("alerts", (page) => page.alerts.find((a) => a.name === name));
+
 function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
   const named = useDraft({ name: alert?.name ?? "" });
   const name = readName(named.values.name);
-  const read = () => findInList("alerts", (page) => page.alerts.find((a) => a.name === name));
-  const { values, bind, changes, merge, claim } = useEdit(alert, { what: "alert", read, fieldsOf, settingsOf });
-  const run = async () => {
-    if (!alert) await claim(name, { queues: [], schedules: [], ...changes, webhook: changes.url } as Alert);
-    const stored = alert && storedSettings((await merge()).current);
-    await put("alerts/{name}", { name, ...stored, ...changes });
-  };
+  const { stored, values, bind, changes, save, done } = useEdit(alert, { what: "alert", name, read, fieldsOf, settingsOf });
+  const kept = stored && storedSettings(stored);
+  const run = () => save(async (changes, etag) => (await put("alerts/{name}", { name, ...kept, ...changes, etag })).alert);
+  const keepsURL = stored && (values.url !== "" || !("url" in changes)); // an attempt whose response was lost may have replaced it
   return (
-    <Form
-      title={alert ? `Edit ${alert.name}` : "New alert"}
-      action={alert ? "Save" : "Create"}
-      close={close}
-      run={run}
-      done={`Saved ${name}`}
-    >
+    <Form title={alert ? `Edit ${name}` : "New alert"} action={alert ? "Save" : "Create"} close={close} run={run} done={done}>
+      <OwnerNote of={stored} />
       <div class="columns">
         {!alert && <NameField {...named.bind("name")} />}
         <TextField
@@ -97,8 +90,8 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
       <TextField
         label="Webhook URL"
         name="url"
-        hint={alert ? `Leave empty to keep ${alert.webhook}` : "The URL is a secret and is not shown again."}
-        required={!alert}
+        hint={keepsURL ? `Leave empty to keep ${stored.webhook}` : "The URL is a secret and is not shown again."}
+        required={!keepsURL}
         {...bind("url")}
       />
       <SelectField label="Format" name="format" options={formats} {...bind("format")} />

@@ -2,8 +2,9 @@
 
 import { get, put } from "./api";
 import { duration } from "./format";
-import { draftOf, joinRate, rateSettings } from "./keys/rate";
+import { draftOf, rateOf } from "./keys/rate";
 import { RateFields } from "./keys/rate-fields";
+import { OwnerNote } from "./owner";
 import type { Queue } from "./schema";
 import { Form, show } from "./ui/dialog";
 import { numberText } from "./ui/draft";
@@ -35,19 +36,19 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
   fairness: f.fairness,
   begun_first: f.begun === "first",
   breaker: f.breaker,
-  ...rateSettings(f),
+  rate: rateOf(f),
 });
+
+const read = async (name: string) => (await get("queues/{name}", { name })).queue;
 
 function QueueForm({ queue, close }: { queue: Queue; close: () => void }) {
   const { name } = queue;
-  const read = async () => (await get("queues/{name}", { name })).queue;
-  const { values, bind, changes, edited, merge } = useEdit(queue, { what: "queue", read, fieldsOf, settingsOf });
-  const run = async (request_id: string) => {
-    const settings = joinRate(changes, (await merge()).settings);
-    if (edited) await put("queues/{name}", { name, settings, fields: Object.keys(settings), request_id });
-  };
+  const { stored, values, bind, save, done } = useEdit(queue, { what: "queue", name, read, fieldsOf, settingsOf });
+  const run = () =>
+    save(async (settings, etag) => (await put("queues/{name}", { name, settings, fields: Object.keys(settings), etag })).queue);
   return (
-    <Form title={`Settings of ${name}`} action="Save" close={close} run={run} done="Saved">
+    <Form title={`Settings of ${name}`} action="Save" close={close} run={run} done={done}>
+      <OwnerNote of={stored} />
       <div class="columns">
         <NumberField label="Concurrency limit" name="max_running" hint="Default: unlimited" {...bind("max_running")} />
         <NumberField label="Maximum attempts" name="max_attempts" hint="Default: 25" {...bind("max_attempts")} />

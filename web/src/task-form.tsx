@@ -50,9 +50,10 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>, task: Task | undefined) => (
 });
 
 function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; queue?: string; close: () => void }) {
-  const { values, bind, changes, edited, merge } = useEdit(task, {
+  const { values, bind, edited, save } = useEdit(task, {
     what: "task",
-    read: async () => task && (await get("tasks/{id}", { id: task.id })).task,
+    name: task?.id ?? "",
+    read: async (id) => (await get("tasks/{id}", { id })).task,
     fieldsOf: (t) => fieldsOf(t, queue),
     settingsOf,
   });
@@ -62,16 +63,15 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
   const unedited = use === "correct" && !edited;
 
-  const run = async (request: string) => {
-    if (use === "correct" && task) {
-      await merge();
+  const correct = (task: Task, request: string) =>
+    save(async (changes) => {
       await requireAsShown(task, request);
       const corrections = [{ id: task.id, ...changes }];
       const result = await guarded(task, (guard) => post("tasks:correct", { corrections, request_id: request, ...guard }).then(onlyResult));
       await dependents.retry(request);
-      open(result?.new_id);
-      return;
-    }
+      return { id: result?.new_id };
+    });
+  const enqueue = async (request: string) => {
     const unique_key = readName(values.uniqueKey);
     const made = {
       ...(task && Object.fromEntries(taskOptions.map((name) => [name, task[name]]))),
@@ -85,10 +85,13 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
     };
     const result = onlyResult(await post("tasks", { tasks: [made], request_id: request }));
     if (result?.existing) throw new Error(`unique_key is held by task ${result.task_id}, so nothing was enqueued.`);
-    open(result?.task_id);
+    return { id: result?.task_id };
   };
-  const open = (id: string | undefined) => {
+  /** Returns the ID of the task that will run. */
+  const run = async (request: string) => {
+    const id = (await (use === "correct" && task ? correct(task, request) : enqueue(request)))?.id;
     if (id) go(href(["tasks", id]));
+    return id;
   };
 
   return (
@@ -99,7 +102,7 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
       blocked={unedited || dependents.loading}
       close={close}
       run={run}
-      done={use !== "correct" ? "Enqueued" : stays ? "Saved and retried" : "Enqueued a new task"}
+      done={(id) => (use !== "correct" ? "Enqueued" : id === task?.id ? "Saved and retried" : "Enqueued a new task")}
     >
       {anyway && task && <DependencyWarning task={task} />}
       <div class="columns">

@@ -14,17 +14,12 @@ import { Button, Warning } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
 import { listProblem, namesIn, useDraft } from "./ui/draft";
 import { inUse, useEdit } from "./ui/edit";
-import { NameField, NumberField, SelectField, TextField } from "./ui/field";
+import { ChangedTo, NameField, NumberField, SelectField, TextField } from "./ui/field";
 import "./token-form.css";
-
-interface Named {
-  name: string;
-  grants: Grant[];
-}
 
 export const newToken = () => show((close) => <Create close={close} />);
 export const rotateToken = (of: Token) => show((close) => <Rotate of={of} close={close} />);
-export const changeGrants = (of: Named, own: boolean) => show((close) => <Change of={of} own={own} close={close} />);
+export const changeGrants = (of: Token, own: boolean) => show((close) => <Change of={of} own={own} close={close} />);
 
 const day = 86400;
 const lives = { [30 * day]: "30 days", [90 * day]: "90 days", [365 * day]: "1 year", never: "Never" };
@@ -87,18 +82,17 @@ function Rotate({ of: t, close }: { of: Token; close: () => void }) {
 
 const findToken = (name: string) => findInList("tokens", (page) => page.tokens.find((t) => t.name === name));
 
-function Change({ of: t, own, close }: { of: Named; own: boolean; close: () => void }) {
+function Change({ of: t, own, close }: { of: Token; own: boolean; close: () => void }) {
   // All grants are one setting, because merging them could restore access that another admin has just removed.
-  const { values, set, changes, merge } = useEdit(t, {
+  const { values, set, changedTo, save, done } = useEdit(t, {
     what: "token",
-    read: () => findToken(t.name),
+    name: t.name,
+    read: findToken,
     fieldsOf: ({ grants }) => ({ grants: grants.map(typed) }),
-    settingsOf: ({ grants }) => ({ Grants: grants.map(granted) }),
+    settingsOf: ({ grants }) => ({ grants: grants.map(granted) }),
   });
-  const save = async () => {
-    await merge();
-    if (changes.Grants) await put("tokens/{name}/grants", { name: t.name, grants: changes.Grants });
-  };
+  const run = () => save(async (changes, etag) => (await put("tokens/{name}/grants", { name: t.name, ...changes, etag })).token);
+  const theirs = changedTo("grants")?.map((g) => `${g.role} on ${g.queues || "all queues"}`);
   const locksOut = own && !makesAdmin(values.grants.map(granted));
   return (
     <Form
@@ -106,10 +100,15 @@ function Change({ of: t, own, close }: { of: Named; own: boolean; close: () => v
       action={locksOut ? "Give up admin access" : "Save"}
       danger={locksOut}
       close={close}
-      run={save}
-      done="Saved"
+      run={run}
+      done={done}
     >
       <Grants of={values.grants} change={(grants) => set("grants", grants)} />
+      {theirs && (
+        <p>
+          <ChangedTo text={theirs.join("; ")} />
+        </p>
+      )}
       {locksOut && <Warning>You are signed in with this token. Without the admin role on all queues, you cannot undo this change.</Warning>}
     </Form>
   );

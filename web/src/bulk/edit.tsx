@@ -6,7 +6,6 @@ import { count, decodeExactly, encode, plural } from "../format";
 import type { Task } from "../schema";
 import { keepsWaiting } from "../task/retry-guard";
 import { show } from "../ui/dialog";
-import { conflict, overwrites } from "../ui/edit";
 import { Field } from "../ui/field";
 import { isJSON } from "../viewer/json";
 import { EditPreview } from "./edit-preview";
@@ -51,7 +50,11 @@ function checkConflicts(shown: Parsed[], current: Parsed[], edit: PayloadEdit) {
     for (const path of edit.values.keys()) {
       const before = shownLeaves.get(task.id)?.findLast((leaf) => leaf.path === path);
       const now = leaves.findLast((leaf) => leaf.path === path);
-      if (overwrites(before?.json, before && editedJSON(before, edit), now?.json)) throw conflict(`Field ${path} of task ${task.id}`);
+      // A value that is already stored, as after a lost response, undoes nothing.
+      if (now?.json === before?.json || now?.json === (before && editedJSON(before, edit))) continue;
+      throw new Error(
+        `Field ${path} of task ${task.id} has changed since you opened the dialog, so nothing was saved. Cancel and open it again.`,
+      );
     }
   }
 }

@@ -9,25 +9,22 @@ import { Form, show } from "../ui/dialog";
 import { numberText } from "../ui/draft";
 import { useEdit } from "../ui/edit";
 import { NumberField } from "../ui/field";
-import { draftOf, joinRate, rateSettings } from "./rate";
+import { draftOf, rateOf } from "./rate";
 import { RateFields } from "./rate-fields";
 
 export const limitKey = (queue: Queue, key: FairKey) => show((close) => <LimitForm queue={queue} of={key} close={close} />);
 
 function LimitForm({ queue: { name, settings: s }, of: key, close }: { queue: Queue; of: FairKey; close: () => void }) {
-  const { values, bind, changes, edited, merge } = useEdit(key, {
-    what: "queue",
+  const { values, bind, save, done } = useEdit(key, {
+    what: "key",
+    name: `the limits of ${nameText(key.key)}`,
     read: async () => (await get("queues/{name}/keys", { name, fair_key: key.key })).keys[0],
     fieldsOf: (k) => ({ max_running: numberText(k.max_running), ...draftOf(k.rate) }),
-    settingsOf: (f) => ({ max_running: Number(f.max_running), ...rateSettings(f) }),
+    settingsOf: (f) => ({ max_running: Number(f.max_running), rate: rateOf(f) ?? {} }), // an empty rate restores the queue's
   });
-  const run = async (request_id: string) => {
-    const limits = joinRate(changes, (await merge()).settings);
-    const rate = "rate" in limits ? (limits.rate ?? {}) : undefined; // an empty rate restores the queue's
-    if (edited) await post("queues/{name}:limit", { name, keys: [{ fair_key: key.key, ...limits, rate }], request_id });
-  };
+  const run = () => save((limits) => post("queues/{name}:limit", { name, keys: [{ fair_key: key.key, ...limits }] }));
   return (
-    <Form title={`Limits of ${nameText(key.key)}`} action="Save" close={close} run={run} done="Saved">
+    <Form title={`Limits of ${nameText(key.key)}`} action="Save" close={close} run={run} done={done}>
       <NumberField
         label="Concurrency limit"
         name="max_running"

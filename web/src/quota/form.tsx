@@ -1,10 +1,11 @@
 // The dialog that creates a quota or changes its limits.
 
 import { put } from "../api";
-import { draftOf, joinRate, rateSettings } from "../keys/rate";
+import { draftOf, rateOf } from "../keys/rate";
 import { RateFields } from "../keys/rate-fields";
 import { findInList } from "../listing";
 import { readName } from "../name";
+import { OwnerNote } from "../owner";
 import type { Quota } from "../schema";
 import { Form, show } from "../ui/dialog";
 import { ambiguity, numberText, useDraft } from "../ui/draft";
@@ -13,8 +14,6 @@ import { NumberField, TextField } from "../ui/field";
 import { parseSize, sizeText } from "./size";
 
 export const editQuota = (quota?: Quota) => show((close) => <QuotaForm quota={quota} close={close} />);
-
-export const managedNote = (q: Quota | undefined) => (q?.managed_by ? `It is managed by ${q.managed_by}, which may undo this change.` : "");
 
 const fieldsOf = (quota: Quota | undefined) => ({
   memory_bytes: sizeText(quota?.limits.memory_bytes ?? "0"),
@@ -31,20 +30,18 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
   history_bytes: parseSize(f.history_bytes),
   queues: String(Number(f.queues)),
   schedules: String(Number(f.schedules)),
-  ...rateSettings(f),
+  rate: rateOf(f),
 });
+
+const read = (pattern: string) => findInList("quotas", (page) => page.quotas.find((q) => q.pattern === pattern));
 
 function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => void }) {
   const named = useDraft({ pattern: quota?.pattern ?? "" });
   const pattern = readName(named.values.pattern);
-  const read = () => findInList("quotas", (page) => page.quotas.find((q) => q.pattern === pattern));
-  const { values, bind, changes, edited, merge, claim } = useEdit(quota, { what: "quota", read, fieldsOf, settingsOf });
+  const { stored, values, bind, save, done } = useEdit(quota, { what: "quota", name: pattern, read, fieldsOf, settingsOf });
   const run = async () => {
-    if (!quota && !edited) throw new Error("Enter at least one limit.");
-    // A new quota gets every limit, because an attempt whose response was lost may have set one that is now empty.
-    const limits = quota ? joinRate(changes, (await merge()).settings) : joinRate(settingsOf(values), settingsOf(values));
-    if (!quota) await claim(pattern, { limits } as Quota, "pattern");
-    if (edited) await put("quotas/{pattern}", { pattern, limits, fields: Object.keys(limits) });
+    if (!quota && !Object.values(values).some(Boolean)) throw new Error("Enter at least one limit.");
+    return save(async (limits, etag) => (await put("quotas/{pattern}", { pattern, limits, fields: Object.keys(limits), etag })).quota);
   };
   const size = (key: `${"memory" | "payload" | "history"}_bytes`, label: string, hint: string) => {
     const problem =
@@ -55,8 +52,9 @@ function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => vo
   };
   const invalid = !/^[A-Za-z0-9*][\w.*-]*$/.test(pattern) && "must be a queue's name, or a pattern such as billing.*";
   return (
-    <Form title={quota ? `Quota ${pattern}` : "New quota"} action="Save" close={close} run={run} done="Saved">
-      {!quota && <TextField label="Pattern" name="pattern" hint="Such as billing.*" problem={invalid} {...named.bind("pattern")} />}
+    <Form title={quota ? `Quota ${pattern}` : "New quota"} action="Save" close={close} run={run} done={done}>
+      <OwnerNote of={stored} />
+      {!quota && <TextField label="Pattern" name="pattern name" hint="Such as billing.*" problem={invalid} {...named.bind("pattern")} />}
       <div class="columns">
         {size("memory_bytes", "Memory", "Such as 256 MiB")}
         {size("payload_bytes", "Payloads", "Of live tasks and dead letters")}
@@ -67,7 +65,7 @@ function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => vo
         <NumberField label="Schedules" name="schedules" {...bind("schedules")} />
       </div>
       <RateFields values={values} bind={bind} otherwise="unlimited" verb="be enqueued" />
-      <p class="faint">An empty field is unlimited. {managedNote(quota)}</p>
+      <p class="faint">An empty field is unlimited.</p>
     </Form>
   );
 }

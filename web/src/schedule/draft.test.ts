@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Schedule } from "../schema";
 import { seeded } from "../testing";
-import { applyChanges, blank, commandOf, toFields, toSettings } from "./draft";
+import { blank, commandOf, toFields, toSettings } from "./draft";
 
 const withExpression = (expression: string): Schedule => ({ ...blank, spec: { ...blank.spec, expression } });
 
@@ -11,14 +11,17 @@ test("the lines of an expression survive the form", () => {
   for (let i = 0; i < 200; i++) {
     const schedule = withExpression(["@daily", ...Array.from({ length: random(4) }, () => lines[random(lines.length)])].join("\n"));
     const fields = toFields(schedule);
-    expect(applyChanges(schedule, { "task.kind": "other" }).spec).toEqual(schedule.spec);
-    expect(toFields(applyChanges(blank, toSettings(fields, blank)))).toEqual(fields);
+    expect(toSettings({ ...fields, kind: "other" }, schedule).spec).toEqual(schedule.spec);
+    expect(toFields({ ...blank, ...toSettings(fields) })).toEqual(fields);
   }
 });
 
-test("editing the expression keeps dates that were excluded in the meantime", () => {
-  const saved = applyChanges(withExpression("0 9 * * *\nexcept *-12-25"), { "spec.expression": "0 10 * * *" });
-  expect(saved.spec.expression).toBe("0 10 * * *\nexcept *-12-25");
+test("an edit keeps what the form does not show", () => {
+  const spec = { ...blank.spec, expression: "0 9 * * *\nexcept *-12-25", end_at: "2031-01-01T00:00:00Z" };
+  const schedule = { ...blank, spec, task: { ...blank.task, labels: { team: "hr" }, payload: "/w==" } } as Schedule;
+  const saved = toSettings({ ...toFields(schedule), expression: "0 10 * * *", kind: "close" }, schedule);
+  expect(saved.spec).toEqual({ ...spec, expression: "0 10 * * *\nexcept *-12-25" });
+  expect(saved.task).toEqual({ ...schedule.task, kind: "close" });
 });
 
 test("a crontab entry shows its command without the variables", () => {

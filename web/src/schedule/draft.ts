@@ -25,10 +25,15 @@ function splitExpression(expression: string): { expression: string; excluded: st
   return { expression: lines.filter((line) => !except.test(line)).join("\n"), excluded: dates.join(", ") };
 }
 
-const joinExpression = (expression: string, excluded: string) => expression.trim() + (excluded.trim() && `\nexcept ${excluded.trim()}`);
+/** An unchanged expression keeps the order of its lines. */
+function joinExpression({ expression, excluded }: ScheduleFields, stored: string): string {
+  const old = splitExpression(stored);
+  if (expression === old.expression && excluded === old.excluded) return stored;
+  return expression.trim() + (excluded.trim() && `\nexcept ${excluded.trim()}`);
+}
 
 /** The text of the form's fields. */
-export const toFields = (s: Schedule) => ({
+export const toFields = (s: Schedule = blank) => ({
   ...splitExpression(s.spec.expression),
   zone: s.spec.time_zone,
   queue: s.task?.queue ?? "",
@@ -47,57 +52,24 @@ export const toFields = (s: Schedule) => ({
 });
 type ScheduleFields = ReturnType<typeof toFields>;
 
-/** The settings that the fields stand for, by their names in the API. */
-export const toSettings = (f: ScheduleFields, s: Schedule) => ({
-  "spec.expression": f.expression.trim(),
-  excluded: f.excluded.trim(),
-  "spec.time_zone": f.zone.trim(),
-  "spec.jitter_seconds": Number(f.jitter),
-  "task.queue": readName(f.queue),
-  "task.kind": readName(f.kind),
-  "task.payload": editedPayload(s.task?.payload ?? "", f.payload),
-  "task.max_attempts": Number(f.attempts),
-  "task.timeout_seconds": Number(f.timeout),
-  "task.give_up_after_seconds": optionalNumber(f.giveUp),
-  "task.cost": optionalNumber(f.cost),
+/** The parts of a schedule that the fields stand for. They keep what the form does not show. */
+export const toSettings = (f: ScheduleFields, s: Schedule = blank) => ({
+  spec: { ...s.spec, expression: joinExpression(f, s.spec.expression), time_zone: f.zone.trim(), jitter_seconds: Number(f.jitter) },
+  task: s.task && {
+    ...s.task,
+    queue: readName(f.queue),
+    kind: readName(f.kind),
+    payload: editedPayload(s.task.payload ?? "", f.payload),
+    max_attempts: Number(f.attempts),
+    timeout_seconds: Number(f.timeout),
+    give_up_after_seconds: optionalNumber(f.giveUp),
+    cost: optionalNumber(f.cost),
+  },
   overlap: f.overlap,
-  misfire: { policy: f.misfire, catch_up_ticks: f.misfire === "catch_up" ? Number(f.catchUp) : 0 },
+  misfire: { ...s.misfire, policy: f.misfire, catch_up_ticks: f.misfire === "catch_up" ? Number(f.catchUp) : 0 },
   max_runs: Number(f.runs),
   deadline_seconds: optionalNumber(f.deadline, 60) ?? 0,
 });
-type ScheduleSettings = ReturnType<typeof toSettings>;
-
-/** Applies changed settings to a schedule. Everything else is kept, including fields that the form does not show. */
-export function applyChanges(s: Schedule, changes: Partial<ScheduleSettings>): Schedule {
-  const or = <K extends keyof ScheduleSettings, T>(name: K, old: T) => (name in changes ? (changes[name] as ScheduleSettings[K]) : old);
-  const old = splitExpression(s.spec.expression);
-  const expression = joinExpression(or("spec.expression", old.expression), or("excluded", old.excluded));
-  return {
-    ...s,
-    spec: {
-      ...s.spec,
-      expression: "spec.expression" in changes || "excluded" in changes ? expression : s.spec.expression,
-      time_zone: or("spec.time_zone", s.spec.time_zone),
-      jitter_seconds: or("spec.jitter_seconds", s.spec.jitter_seconds),
-    },
-    ...(s.task && {
-      task: {
-        ...s.task,
-        queue: or("task.queue", s.task.queue),
-        kind: or("task.kind", s.task.kind),
-        payload: or("task.payload", s.task.payload),
-        max_attempts: or("task.max_attempts", s.task.max_attempts),
-        timeout_seconds: or("task.timeout_seconds", s.task.timeout_seconds),
-        give_up_after_seconds: or("task.give_up_after_seconds", s.task.give_up_after_seconds),
-        cost: or("task.cost", s.task.cost),
-      },
-    }),
-    overlap: or("overlap", s.overlap),
-    misfire: { ...s.misfire, ...changes.misfire },
-    max_runs: or("max_runs", s.max_runs),
-    deadline_seconds: or("deadline_seconds", s.deadline_seconds),
-  };
-}
 
 /** The command of an imported crontab entry, without the crontab's variables. */
 export function commandOf({ task }: Schedule): string | undefined {

@@ -1,18 +1,20 @@
 // The dialog that creates or edits a schedule.
 
+import { useMemo } from "preact/hooks";
 import { get, put } from "../api";
 import { useQueues } from "../listing";
 import { readName } from "../name";
+import { OwnerNote } from "../owner";
 import { aboutPayload } from "../payload-text";
 import { go, href } from "../route";
 import type { Schedule } from "../schema";
 import { GiveUpAndCostFields } from "../task/option-fields";
 import { Form, show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
-import { conflict, useEdit } from "../ui/edit";
+import { useEdit } from "../ui/edit";
 import { NameField, NumberField, SelectField, TextField } from "../ui/field";
 import { note } from "../ui/notes";
-import { applyChanges, blank, toFields, toSettings } from "./draft";
+import { blank, toFields, toSettings } from "./draft";
 import { SchedulePreview, usePreview } from "./preview";
 
 export const newSchedule = () => show((close) => <ScheduleForm close={close} />);
@@ -48,43 +50,34 @@ async function findSchedule(name: string): Promise<Schedule | undefined> {
 function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
   const named = useDraft({ name: of?.name ?? "" });
   const name = readName(named.values.name);
-  const {
-    initial: first,
-    values: form,
-    bind,
-    changes,
-    merge,
-    isTaken,
-    claim,
-  } = useEdit(of ?? blank, {
-    what: "schedule",
-    read: () => findSchedule(name),
-    fieldsOf: toFields,
-    settingsOf: toSettings,
-    dependsOn: { "spec.expression": "spec.time_zone", "spec.time_zone": "spec.expression", "task.payload": "task.kind" },
-  });
+  const edit = useEdit(of, { what: "schedule", name, read: findSchedule, fieldsOf: toFields, settingsOf: toSettings });
+  const { stored = blank, values: form, bind } = edit;
   const queues = useQueues().items;
-  const isTask = !of || of.task !== undefined;
-  const draft = applyChanges(of ?? blank, changes);
-  const read = usePreview(draft, of ? "" : name, isTaken);
-  const run = async (request: string) => {
-    if (!of) await claim(name, (await put("schedules/{name}", { name, schedule: draft, dry_run: true })).schedule);
-    const now = of ? (await merge()).current : blank;
-    if (isTask && !now.task) throw conflict("task.queue"); // it enqueues a workflow or a batch now
-    const { warnings = [] } = await put("schedules/{name}", { name, schedule: applyChanges(now, changes), request_id: request });
-    for (const warning of warnings) note(`Warning: ${warning}.`, true);
+  const isTask = stored.task !== undefined;
+  const draft = { ...stored, ...edit.changes, etag: undefined };
+  const read = usePreview(draft, of ? "" : name, edit.isTaken);
+  const run = async () => {
+    const saved = await edit.save(async (changes, etag) => {
+      // The stored schedule brings its declaration, which a put without one would remove.
+      const { schedule, warnings } = await put("schedules/{name}", { name, schedule: { ...stored, ...changes, name, etag } });
+      return { ...schedule, warnings };
+    });
+    for (const warning of saved?.warnings ?? []) note(`Warning: ${warning}.`, true);
     if (!of) go(href(["schedules", name]));
+    return saved;
   };
-  const lines = first.expression.split("\n").length;
+  const first = useMemo(() => toFields(stored), [stored]);
+  const lines = Math.max(...[first, form].map((f) => f.expression.split("\n").length));
   return (
     <Form
       title={of ? `Edit ${of.name}` : "New schedule"}
       action={of ? "Save" : "Create"}
       close={close}
       run={run}
-      done={of ? "Saved" : `Created ${name}`}
+      done={edit.done}
       refused={read.refused}
     >
+      <OwnerNote of={stored} />
       {!of && <NameField placeholder="nightly-report" {...named.bind("name")} />}
       <div class="columns">
         <TextField
@@ -119,7 +112,7 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
             label="Payload"
             name="task.payload"
             hint={
-              aboutPayload(of?.task?.payload ?? "", form.payload) ||
+              aboutPayload(stored.task?.payload ?? "", form.payload) ||
               "{{nominal_time}} and {{nominal_date}} expand to the time and date of the tick"
             }
             rows={4}
@@ -128,7 +121,7 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
         </>
       ) : (
         <p class="faint">
-          To change the {of.workflow ? "workflow" : "batch"} that it enqueues, use <code>rowlock schedule put</code>.
+          To change the {stored.workflow ? "workflow" : "batch"} that it enqueues, use <code>rowlock schedule put</code>.
         </p>
       )}
       <div class="columns">

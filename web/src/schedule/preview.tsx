@@ -29,7 +29,7 @@ interface Preview {
 }
 
 /** Validates the schedule with a dry run. Fields that are still empty are not errors. */
-export function usePreview(s: Schedule, newName: string, isTaken: (name: string) => Promise<boolean>): Preview {
+export function usePreview(s: Schedule, newName: string, isTaken: () => Promise<boolean>): Preview {
   const name = isName(newName) ? newName : "";
   const schedule = s.task && !s.task.queue ? { ...s, task: { ...s.task, queue: anyQueue("PutSchedule") } } : s;
   const draft = s.spec.expression && JSON.stringify({ name, schedule });
@@ -39,7 +39,7 @@ export function usePreview(s: Schedule, newName: string, isTaken: (name: string)
     async (signal) => {
       const { name, schedule } = JSON.parse(settled) as { name: string; schedule: Schedule };
       const read = await put("schedules/{name}", { name: schedule.name || name || "new", schedule, dry_run: true }, signal);
-      return { schedule: read.schedule, warnings: read.warnings, refused: name && (await isTaken(name)) ? inUse(name).message : "" };
+      return { schedule: read.schedule, warnings: read.warnings, refused: name && (await isTaken()) ? inUse(name).message : "" };
     },
     { every: 600_000 },
   );

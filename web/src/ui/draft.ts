@@ -1,13 +1,14 @@
 import { useState } from "preact/hooks";
 import { keepLineEnds, withLF } from "./text-change";
 
-type TextKey<T> = { [K in keyof T]: T[K] extends string ? K : never }[keyof T];
+export type TextKey<T> = { [K in keyof T]: T[K] extends string ? K : never }[keyof T];
 
 /** The values of a form's fields. A form that changes a resource gets them from useEdit. */
 export function useDraft<T extends object>(initial: T) {
   const [values, setValues] = useState(initial);
   return {
     values,
+    setValues,
     set: <K extends keyof T>(key: K, value: T[K]) => setValues((now) => ({ ...now, [key]: value })),
     /** Returns the props of the field's input. */
     bind: (key: TextKey<T>) => ({

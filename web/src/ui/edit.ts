@@ -1,80 +1,113 @@
-// How a form saves a resource that others can change too. It sends only the settings that the user has changed, and saves nothing if
-// someone else has changed one of them, or one that it depends on, or has deleted the resource. Nor does a new resource
-// replace one that someone else has created.
+// How a form saves a resource that others can change too. It writes the settings that the user has changed, with the etag of the version
+// that it shows. If the server refuses that, the form loads the current version, keeps the user's input, and asks again.
 
 import { useMemo, useState } from "preact/hooks";
-import { Failure } from "../http";
-import { useDraft } from "./draft";
+import { get } from "../api";
+import { toFailure } from "../http";
+import { type TextKey, useDraft } from "./draft";
 import { note } from "./notes";
 
 export interface Editable<Resource, Fields, Settings> {
   /** What the resource is called, such as "queue". */
   what: string;
-  /** Reads its current version. If there is none, it returns undefined or fails with status 404. */
-  read(): Promise<Resource | undefined>;
+  name: string;
+  /** Reads the current version. If there is none, it returns undefined or fails with status 404. */
+  read(name: string): Promise<Resource | undefined>;
   /** Returns what the form's fields show. */
   fieldsOf(resource: Resource): Fields;
-  /** Returns what the fields mean. Fields that make sense only together are one setting. A setting has the name of its Field. */
+  /** Returns what the fields mean in the API. */
   settingsOf(fields: Fields, resource: Resource): Settings;
-  /** The settings whose meaning depends on another. */
-  dependsOn?: Partial<Record<keyof NoInfer<Settings>, keyof NoInfer<Settings>>>;
 }
 
 const same = (a: unknown, b: unknown) => JSON.stringify(a) === JSON.stringify(b);
+const etagOf = (resource: unknown) => (resource as { etag?: string }).etag;
 
-/** Whether saving a value would undo someone else's change. A value that is already stored, as after a lost response, undoes none. */
-export const overwrites = <T>(shown: T, edited: T, current: T) => !same(current, shown) && !same(current, edited);
+/** The etag of a resource that does not exist. A cluster below feature level 15 has no etags. */
+const etagOfNew = async () => ((await get("status", {})).feature_level >= 15 ? "none" : undefined);
 
-export const conflict = (name: string) =>
-  new Error(`${name}: this has changed since you opened the dialog, so nothing was saved. Cancel and open it again.`);
+/** Returns the keys for which any of the versions differs from the original. */
+const changedKeys = <T extends object>(original: T, versions: T[]) =>
+  (Object.keys(original) as (keyof T)[]).filter((key) => versions.some((version) => !same(version[key], original[key])));
 
-export const inUse = (name: string, field = "name") => new Error(`${field} ${JSON.stringify(name)} is already in use`);
+const pick = <T>(object: T, keys: (keyof T)[]) => Object.fromEntries(keys.map((key) => [key, object[key]])) as Partial<T>;
 
+export const inUse = (name: string) => new Error(`name ${JSON.stringify(name)} is already in use`);
+
+/** Without a resource, the form creates one. */
 export function useEdit<Resource, Fields extends object, Settings extends object>(
   resource: Resource,
-  { what, read, fieldsOf, settingsOf, dependsOn }: Editable<Resource, Fields, Settings>,
+  { what, name, read, fieldsOf, settingsOf }: Editable<Resource, Fields, Settings>,
 ) {
-  const [shown] = useState(resource);
-  const initial = useMemo(() => fieldsOf(shown), []);
-  const before = useMemo(() => settingsOf(initial, shown), []);
-  const draft = useDraft(initial);
-  const after = settingsOf(draft.values, shown);
-  const changed = (Object.keys(after) as (keyof Settings & string)[]).filter((name) => !same(before[name], after[name]));
-  const changes = Object.fromEntries(changed.map((name) => [name, after[name]])) as Partial<Settings>;
+  const [stored, setStored] = useState(resource);
+  const shown = useMemo(() => fieldsOf(stored), [stored]);
+  const [initial] = useState(shown);
+  const { values, set, setValues, bind } = useDraft(shown);
+  // The attempts whose responses were lost. The server may have their values, so what they changed stays changed.
+  const [lost, setLost] = useState<{ name: string; values: Fields }[]>([]);
+  const attempts = lost.filter((attempt) => attempt.name === name).map((attempt) => attempt.values);
+  const settings = (fields: Fields) => settingsOf(fields, stored);
+  const before = useMemo(() => settings(shown), [shown]);
+  const changed = changedKeys(before, [values, ...attempts].map(settings));
+  const changesOf = (fields: Fields) => (stored ? pick(settings(fields), changed) : settings(fields));
 
-  const find = () => read().catch((e) => (e instanceof Failure && e.status === 404 ? undefined : Promise.reject(e)));
+  const find = (name: string) => read(name).catch((e) => (toFailure(e).status === 404 ? undefined : Promise.reject(e)));
+  const isTaken = async () => attempts.length === 0 && (await find(name)) !== undefined;
 
-  /** The resources that this form has tried to create. They are its own, although the responses were lost. */
-  const [attempts] = useState<{ name: string; settings: string; find: typeof find }[]>([]);
-  const summary = (r: Resource) => JSON.stringify(settingsOf(fieldsOf(r), r));
-  /** Whether someone else has the name of a new resource. */
-  const isTaken = async (name: string) => {
-    const current = await find();
-    return current !== undefined && !attempts.some((a) => a.name === name && a.settings === summary(current));
-  };
-  /** Call it before creating a resource, with what the server will store. It throws if the name is taken. */
-  const claim = async (name: string, created: Resource, field?: string) => {
-    if (await isTaken(name)) throw inUse(name, field);
-    const settings = summary(created);
-    const others = attempts.filter((a) => a.name !== name || a.settings !== settings);
-    for (const earlier of others) {
-      const stored = await earlier.find();
-      if (!stored || summary(stored) !== earlier.settings) continue;
-      const rest = earlier.name === name ? "This attempt changes it." : "Delete it if you do not need it.";
-      note(`Your earlier attempt created the ${what} ${earlier.name}, although its response was lost. ${rest}`, true);
-    }
-    if (others.length === attempts.length) attempts.push({ name, settings, find });
+  /** Stands in for the server's check if there is no etag, as for a task or a key's limits. */
+  const isOutdated = async () => {
+    if (!stored) return isTaken();
+    const current = await find(name);
+    return !current || ![shown, ...attempts].some((fields) => same(settings(fields), settings(fieldsOf(current))));
   };
 
-  /** Returns the current version, and its settings with the changes. It throws on a conflict. */
-  const merge = async () => {
-    const current = await find();
+  const askAgain = async (): Promise<never> => {
+    if (!stored) throw inUse(name);
+    const current = await find(name);
     if (!current) throw new Error(`This ${what} has been deleted since you opened the dialog, so nothing was saved.`);
-    const now = settingsOf(fieldsOf(current), current);
-    for (const name of changed.flatMap((name) => [name, dependsOn?.[name] ?? name])) {
-      if (overwrites(before[name], after[name], now[name])) throw conflict(String(name));
-    }
-    return { current, settings: { ...now, ...changes } };
+    setStored(current);
+    setValues((typed) => ({ ...fieldsOf(current), ...pick(typed, changedKeys(shown, [typed, ...attempts])) }));
+    setLost([]);
+    throw new Error(
+      `This ${what} has changed since you opened the dialog. The form now shows it with your changes. Check them, and try again.`,
+    );
   };
-  return { ...draft, initial, changes, edited: changed.length > 0, merge, isTaken, claim };
+
+  /** Returns the server's answer, or undefined if the form has no changes. With its etag, a write needs no request ID. */
+  async function save<Saved extends object>(write: (changes: Partial<Settings>, etag: string | undefined) => Promise<Saved>) {
+    const send = (etag: string | undefined) =>
+      write(changesOf(values), etag).catch((e) => {
+        if (toFailure(e).transient) setLost([...lost, { name, values }]);
+        return toFailure(e).reason === "changed_meanwhile" ? undefined : Promise.reject(e);
+      });
+    if (stored && changed.length === 0) return undefined;
+    const etag = stored ? etagOf(stored) : await etagOfNew();
+    if (!etag && (await isOutdated())) return askAgain();
+    let saved = await send(etag);
+    // The newer version may be the form's own. With an outdated etag, an attempt succeeds only if the server already has its values.
+    for (const attempt of attempts) {
+      if (saved) break;
+      const own = await write(changesOf(attempt), etag).catch(() => undefined);
+      saved = own && (await send(etagOf(own)));
+    }
+    if (!saved) return askAgain();
+    for (const other of new Set(lost.map((attempt) => attempt.name))) {
+      if (other !== name && (await find(other).catch(() => false))) note(`The ${what} ${other} of your earlier attempt exists too.`, true);
+    }
+    return saved;
+  }
+
+  /** Returns a field's stored value if it has changed since the form opened. */
+  const changedTo = <K extends keyof Fields>(key: K) => (same(shown[key], initial[key]) ? undefined : shown[key]);
+  return {
+    stored,
+    values,
+    set,
+    bind: (key: TextKey<Fields>) => ({ ...bind(key), changedTo: changedTo(key) as string | undefined }),
+    changedTo,
+    changes: changesOf(values),
+    edited: changed.length > 0,
+    isTaken,
+    save,
+    done: (saved: object | undefined) => (saved ? `${stored ? "Saved" : "Created"} ${name}` : "There were no changes to save"),
+  };
 }

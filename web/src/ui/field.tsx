@@ -21,9 +21,11 @@ interface FieldProps extends Wording {
   hint?: ComponentChildren;
   /** Why the input cannot be submitted, as the rest of a sentence that begins with the label. */
   problem?: string | false;
+  /** The stored value, if it has changed since the form opened. */
+  changedTo?: string | undefined;
 }
 
-export function Field({ label, scale, name, hint, problem, children }: FieldProps & { children: ComponentChildren }) {
+export function Field({ label, scale, name, hint, problem, changedTo, children }: FieldProps & { children: ComponentChildren }) {
   const { fields, refusal, invalid, failure } = useContext(FormErrors);
   const box = useRef<HTMLLabelElement>(null);
   const control = () => box.current?.control as HTMLInputElement | undefined;
@@ -43,15 +45,16 @@ export function Field({ label, scale, name, hint, problem, children }: FieldProp
     else control()?.removeAttribute("aria-invalid");
   });
   useLayoutEffect(() => {
-    if (!failure || (invalid ? invalid !== control() : !error)) return;
-    box.current?.closest("details")?.setAttribute("open", "");
-    control()?.focus();
+    const failed = failure && (invalid ? invalid === control() : error);
+    if (failed || changedTo !== undefined) box.current?.closest("details")?.setAttribute("open", "");
+    if (failed) control()?.focus();
   }, [failure]);
   return (
     // biome-ignore lint/a11y/noLabelWithoutControl: the control is one of the children
     <label class="field" ref={box}>
       <span>{label}</span>
       {children}
+      {changedTo !== undefined && <ChangedTo text={changedTo} />}
       {error ? (
         <small class="error" aria-live="polite">
           {error}
@@ -62,6 +65,10 @@ export function Field({ label, scale, name, hint, problem, children }: FieldProp
     </label>
   );
 }
+
+export const ChangedTo = ({ text }: { text: string }) => (
+  <small class="changed-to">{text ? `Changed elsewhere to: ${text}` : "Cleared elsewhere"}</small>
+);
 
 /** What useDraft's bind returns. */
 export interface Bound {
@@ -87,7 +94,7 @@ interface TextProps extends FieldProps, Bound {
 }
 
 /** It has no maxLength, with which a browser silently cuts pasted text. */
-export function TextField({ label, scale, name, hint, problem, required, needs, conditional, rows, type, ...input }: TextProps) {
+export function TextField({ label, scale, name, hint, problem, changedTo, required, needs, conditional, rows, type, ...input }: TextProps) {
   const [initial] = useState(input.value);
   const typed = input.value !== "" && input.value !== initial;
   if (needs && conditional && !typed) return null;
@@ -95,7 +102,7 @@ export function TextField({ label, scale, name, hint, problem, required, needs, 
   const missing = required && !needs && !trim(input.value) && "is required.";
   const shared = { ...input, autocomplete: "off", spellcheck: false, "aria-required": required };
   return (
-    <Field label={label} scale={scale} name={name} hint={hint} problem={unused || missing || problem}>
+    <Field label={label} scale={scale} name={name} hint={hint} problem={unused || missing || problem} changedTo={changedTo}>
       {rows ? <textarea rows={rows} {...shared} /> : <input type={type as "text"} {...shared} />}
     </Field>
   );
@@ -135,7 +142,7 @@ export function NumberField({ fractions, zero, ...props }: NumberProps) {
 /** The options map values to their labels. */
 export function SelectField({ options, value, onInput, ...field }: FieldProps & Bound & { options: Record<string, string> }) {
   return (
-    <Field {...field}>
+    <Field {...field} changedTo={field.changedTo && options[field.changedTo]}>
       <select value={value} onInput={onInput}>
         {Object.entries(options).map(([option, label]) => (
           <option key={option} value={option}>
