@@ -117,8 +117,7 @@ func TestActionsApplyOnce(t *testing.T) {
 		s.fill(t, "Concurrency limit", "7")
 		s.cli(t, "queue", "set", "shipping", "--rate", "5/s", "--retention", "168h", "--max-attempts", "4")
 		s.do(t, chromedp.MouseClickXY(5, 5)) // the backdrop does not discard the input
-		s.confirm(t, "Save")
-		s.closed(t)
+		s.saveAgain(t, "Save", "5", "168", "4")
 		s.expectAPI(t, "queues/shipping", `["max_running", "max_attempts", "retention_seconds"].map((k) => r.queue.settings[k])`, "7,4,604800")
 		s.expectAPI(t, "queues/shipping", "r.queue.settings.rate.tasks", "5")
 	})
@@ -175,7 +174,7 @@ func TestActionsApplyOnce(t *testing.T) {
 		s.click(t, "Edit slow")
 		s.fill(t, "Wait time (minutes)", "15")
 		call(t, http.MethodPut, s.url+"v1/alerts/slow", "", `{"failure_rate": 0.5, "dead_letters": 0, "queue_warnings": true}`, "")
-		s.confirm(t, "Save")
+		s.saveAgain(t, "Save", "50", "0", "On")
 		s.see(t, "Failure rate above 50%\nA task pending for over 15 min\nAny dead letter\nAll attempts fail, handlers hang, a breaker stays open, or a batch fails")
 		s.gone(t, "confidential")
 		s.inspect(t, "alerts")
@@ -222,5 +221,5 @@ func TestActionsApplyOnce(t *testing.T) {
 		s.click(t, "Times in UTC")
 		s.until(t, "a time in UTC", `/\d\d:\d\d:\d\d UTC$/.test(document.querySelector(".timeline time").innerText)`)
 	})
-	s.quiet(t, "status of 400") // previews of a partly typed schedule
+	s.quiet(t, "status of 400") // outdated etags, and previews of a partly typed schedule
 }

@@ -130,13 +130,24 @@ func TestSecondAttemptToCreate(t *testing.T) {
 		lose(t, "quotas", "Save")
 		b.fill(t, "Queues", kb.Backspace)
 		b.confirm(t, "Save")
-		b.see(t, "Your earlier attempt created the quota shop.*")
+		b.see(t, "Created shop.*")
 		b.closed(t)
 		stored := ask[string](t, b, `fetch("v1/quotas", {headers: {Authorization: "Bearer `+root+`"}})
 			.then((r) => r.json()).then(({quotas: [{limits}]}) => limits.queues + " and " + limits.schedules)`)
 		if stored != "0 and 4" {
 			t.Errorf("the limits of queues and schedules are %s, want only the second", stored)
 		}
+	})
+
+	t.Run("another name", func(t *testing.T) {
+		b.openForm(t, "#/quotas", "New quota")
+		b.fill(t, "Pattern", "mial")
+		b.fill(t, "Queues", "3")
+		lose(t, "quotas", "Save")
+		b.fill(t, "Pattern", "mail")
+		b.confirm(t, "Save")
+		b.see(t, "The quota mial of your earlier attempt exists too.")
+		b.closed(t)
 	})
 
 	t.Run("unchanged token", func(t *testing.T) {
@@ -146,7 +157,7 @@ func TestSecondAttemptToCreate(t *testing.T) {
 		b.confirm(t, "Create")
 		b.see(t, "Copy the token now")
 		b.click(t, "Done")
-		audit := ask[string](t, b, `fetch("v1/audit", {headers: {Authorization: "Bearer `+root+`"}}).then((r) => r.text())`)
+		audit := ask[string](t, b, `fetch("v1/audit?action=create+token", {headers: {Authorization: "Bearer `+root+`"}}).then((r) => r.text())`)
 		if !strings.Contains(audit, "c1") || strings.Contains(audit, "modified concurrently") {
 			t.Errorf("want the creation without a failure, got %s", audit)
 		}

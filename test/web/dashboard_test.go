@@ -322,8 +322,8 @@ func TestDashboard(t *testing.T) {
 		b.until(t, "what it has", `document.querySelector("dialog .code").value === `+quote(nightly(30)))
 		_, err := d.client.Schedules().Put(ctx, "nightly", nightly(30), args("changed"), client.TaskOptions(client.Queue("mail"), client.Label("team", "ops")), client.EndAfterFailures(9))
 		must(t, err) // the schedule has now changed while its form is open
-		b.fill(t, "Cron expression", nightly(45)+kb.Enter)
-		b.until(t, "no dialog", `!document.querySelector("dialog")`)
+		b.fill(t, "Cron expression", nightly(45))
+		b.saveAgain(t, "Save", "changed")
 		b.see(t, fmt.Sprintf("At %02d:45", hour))
 		stored := ask[string](t, b, `fetch("v1/schedules/nightly").then((r) => r.json()).then(({schedule: s}) =>
 			[s.spec.expression, s.task.kind, s.task.labels.team, s.max_failures, atob(s.task.payload)].join())`)

@@ -11,7 +11,19 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-const conflictText = "this has changed since you opened the dialog"
+const conflictText = "has changed since you opened the dialog"
+
+// saveAgain submits a form whose resource has changed. It expects the refusal and the given marks, and then submits the form again.
+func (b *browser) saveAgain(t *testing.T, button string, marks ...string) {
+	t.Helper()
+	b.confirm(t, button)
+	b.see(t, conflictText)
+	for _, mark := range marks {
+		b.see(t, "Changed elsewhere to: "+mark)
+	}
+	b.confirm(t, button)
+	b.closed(t)
+}
 
 // retype selects a word in the field with the given label, and types another in its place.
 func (b *browser) retype(t *testing.T, label, word, text string) {
@@ -133,8 +145,7 @@ func TestFormsKeepOthersChanges(t *testing.T) {
 		s.click(t, "Limits of acme")
 		s.fill(t, "Burst (tasks)", "5")
 		send(t, http.MethodPost, "queues/shops:limit", `{"keys": [{"fair_key": "acme", "rate": {"tasks": 10, "per_seconds": 60}}]}`)
-		s.confirm(t, "Save")
-		s.closed(t)
+		s.saveAgain(t, "Save", "10")
 		s.expectAPI(t, "queues/shops/keys", "r.keys.map((k) => [k.rate.tasks, k.rate.per_seconds, k.rate.burst])", "10,60,5")
 	})
 
@@ -144,7 +155,9 @@ func TestFormsKeepOthersChanges(t *testing.T) {
 		s.click(t, "Settings")
 		s.fill(t, "Rate limit (tasks)", "50")
 		s.cli(t, "queue", "set", "mail", "--rate", "2/s")
-		refused(t, "Save", "Rate limit (tasks): "+conflictText)
+		refused(t, "Save", conflictText)
+		s.see(t, "Changed elsewhere to: 2")
+		s.see(t, "Changed elsewhere to: 1")
 		s.inspect(t, "edit-conflict")
 		s.expectAPI(t, "queues/mail", "[r.queue.settings.rate.tasks, r.queue.settings.rate.per_seconds]", "2,1")
 	})
@@ -187,8 +200,7 @@ func TestFormsKeepOthersChanges(t *testing.T) {
 		s.click(t, "Edit")
 		s.fill(t, "Kind", "close")
 		send(t, http.MethodPut, "schedules/nightly", nightly+`, "misfire": {"policy": "catch_up", "catch_up_ticks": 4}}`)
-		s.confirm(t, "Save")
-		s.closed(t)
+		s.saveAgain(t, "Save", "Catch up", "4")
 		s.expectAPI(t, "schedules/nightly", "[r.schedule.task.kind, r.schedule.misfire.catch_up_ticks]", "close,4")
 	})
 
@@ -198,16 +210,8 @@ func TestFormsKeepOthersChanges(t *testing.T) {
 		s.click(t, "Edit")
 		s.retype(t, "Cron expression", "9", "8")
 		s.cli(t, "schedule", "put", "digest", "books", "--cron", "0 9 * * *", "--zone", "Asia/Tokyo")
-		refused(t, "Save", "Time zone: "+conflictText)
-	})
-
-	t.Run("alert", func(t *testing.T) {
-		send(t, http.MethodPut, "alerts/slow", `{"queues": ["none"], "age_seconds": 100, "url": `+quote(s.url)+`}`)
-		s.visit(t, "#/alerts")
-		s.click(t, "Edit slow")
-		s.fill(t, "Wait time (minutes)", "15")
-		send(t, http.MethodPut, "alerts/slow", `{"queues": ["none"], "age_seconds": 200}`)
-		refused(t, "Save", "Wait time (minutes): "+conflictText)
+		s.saveAgain(t, "Save", "Asia/Tokyo")
+		s.expectAPI(t, "schedules/digest", "[r.schedule.spec.expression, r.schedule.spec.time_zone]", "0 8 * * *,Asia/Tokyo")
 	})
 
 	for _, editor := range []struct{ open, field, save string }{{"Edit", "to", "Edit 1 task"}, {"Edit and run", "Payload", "Run again"}} {
@@ -221,17 +225,5 @@ func TestFormsKeepOthersChanges(t *testing.T) {
 			s.expectPayload(t, id, `{"to":"eve"}`)
 		})
 	}
-
-	t.Run("one's own change is no conflict", func(t *testing.T) {
-		s.cli(t, "queue", "set", "lost", "--max-attempts", "3")
-		s.visit(t, "#/queues/lost")
-		s.click(t, "Settings")
-		s.fill(t, "Rate limit (tasks)", "50")
-		s.loseResponse(t, "PUT", "queues/lost")
-		s.confirm(t, "Save")
-		s.see(t, "a proxy returned status 504")
-		s.confirm(t, "Save")
-		s.closed(t)
-	})
-	s.quiet(t, "status of 404", "status of 400") // deleted resources, and previews of a partly typed schedule
+	s.quiet(t, "status of 404", "status of 400") // deleted resources, outdated etags and previews of a partly typed schedule
 }

@@ -360,6 +360,7 @@ func TestRepairRunInItsBackoff(t *testing.T) {
 	call(t, "PUT", address, "", `{"spec": {"expression": "`+nightly(0)+`"}, "task": {"queue": "ledger"}}`, "")
 	s.see(t, "differs from the schedule in its queue")
 	s.click(t, "Edit")
+	s.fill(t, "Deadline (minutes)", "600")
 	s.confirm(t, "Save")
 	warned("differs from the schedule in its queue")
 	s.click(t, "Retry the failed run")

@@ -46,7 +46,8 @@ func TestQuotas(t *testing.T) {
 	if add("billing.invoices", 2<<10) == nil { // the limit is not reached
 		t.Fatal("got no error for a task that does not fit")
 	}
-	s.cli(t, "kubernetes", "quotas", `[{"pattern": "mail", "maxRate": "1/h", "maxHistory": "1Gi"}]`, "--managed-by=helm/prod/rowlock")
+	const limits = `{"rate": {"tasks": 1, "per_seconds": 3600}, "history_bytes": 1073741824}`
+	call(t, http.MethodPut, s.url+"v1/quotas/mail", "", `{"limits": `+limits+`, "managed_by": "helm/prod/rowlock"}`, "")
 	must(t, add("mail", 1))
 	response, err := http.Post(s.url+"v1/tasks", "application/json", strings.NewReader(`{"tasks": [{"queue": "mail"}]}`))
 	must(t, err)
@@ -69,8 +70,7 @@ func TestQuotas(t *testing.T) {
 	s.click(t, "Edit billing.*")
 	s.cli(t, "quota", "set", "billing.*", "--max-queues=20") // the open form must not undo this
 	s.fill(t, "Payloads", kb.Backspace)
-	s.confirm(t, "Save")
-	s.closed(t)
+	s.saveAgain(t, "Save", "20")
 	s.gone(t, "Quota refuses work")
 	quota, err := s.client.Quotas().Get(t.Context(), "billing.*")
 	must(t, err)
@@ -85,7 +85,7 @@ func TestQuotas(t *testing.T) {
 	s.gone(t, "Managed by")
 	s.visit(t, "#/")
 	s.seeHealth(t, "Quotas None limiting work")
-	s.quiet(t)
+	s.quiet(t, "status of 400") // an outdated etag
 }
 
 // TestQuotasOfTeam checks that a team sees only its own quotas and cannot change them, and that quotas that cannot be
