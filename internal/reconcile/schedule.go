@@ -25,9 +25,18 @@ type schedules struct {
 	api rowlockv1.ScheduleServiceClient
 }
 
-// scheduleValues returns the fields of a schedule's definition. The API fills in two defaults, which
-// it removes.
+// scheduleValues returns the fields of a schedule's definition. It omits the defaults that the API
+// fills in, and removes those of the tasks from s.
 func scheduleValues(s clusterfile.ScheduleMessage) values {
+	for _, t := range clusterfile.Templates(s) {
+		if t.GetPriority() == protocol.DefaultPriority {
+			t.Priority = nil
+		}
+		if t.GetUniqueKey() != "" && t.GetUniqueMode() == rowlockv1.UniqueMode_reject {
+			t.UniqueMode = rowlockv1.UniqueMode_unique_default
+		}
+	}
+
 	definition := &rowlockv1.PutScheduleRequest{
 		Spec:            s.GetSpec(),
 		Task:            s.GetTask(),

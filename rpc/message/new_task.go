@@ -26,10 +26,6 @@ import (
 // Errors name the API's fields. The first argument of checks such as CheckLength is a prefix for
 // that name, which is empty for a task's own fields.
 
-// defaultPriority is the priority of a task that does not set one. It is in the middle of the
-// range from 0 to 9, so that other tasks can go before or after it.
-const defaultPriority = 5
-
 // NewTasks validates and converts the tasks of an Enqueue request. One invalid task rejects the
 // whole request. The result shares the request's strings and payloads. The caller may pass it to
 // Reuse when it is no longer needed.
@@ -149,7 +145,7 @@ func convertFields(out *task.NewTask, t *pb.NewTask) error {
 	}
 	out.Payload = payload
 
-	out.Priority = defaultPriority
+	out.Priority = protocol.DefaultPriority
 	if t.Priority != nil {
 		if err := CheckPriority("", t.GetPriority()); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -163,7 +164,7 @@ func TestNewTask(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err = NewTasks([]*pb.NewTask{{Queue: "q", PayloadJson: value}})
-	if err != nil || string(got[0].Payload) != `{"a":true,"b":[1,2.5,null,"<&>"],"big":1e+21}` || got[0].Priority != defaultPriority {
+	if err != nil || string(got[0].Payload) != `{"a":true,"b":[1,2.5,null,"<&>"],"big":1e+21}` || got[0].Priority != protocol.DefaultPriority {
 		t.Errorf("JSON payload: %v, %s", err, got[0].Payload)
 	}
 }
