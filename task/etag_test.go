@@ -30,8 +30,9 @@ func TestScheduleETagCoversWhatAPutChanges(t *testing.T) {
 			t.Errorf("after the %s, the tag is the same as for %s", c.name, earlier)
 		}
 		seen[etag] = c.name
-		if !put.Paused && c.name == "creation" {
+		if c.name == "creation" {
 			d.fire()
+			put.Next = instalments(d.clock).Next
 		}
 		d.reload()
 		same(t, "tag after the "+c.name+", a tick and a restart", d.view().ScheduleETag("s"), etag)

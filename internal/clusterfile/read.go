@@ -57,8 +57,11 @@ var errNoOwner = errors.New(`owner is required: a name that only this file uses,
 func (r *Reader) readDocument(path string, root node) (File, error) {
 	file := File{At: Position{path, root.line()}}
 	members, err := root.members()
-	if err != nil {
+	if errors.Is(err, errNoMapping) {
 		return file, errors.New("want a mapping of owner, queues, schedules, alerts and quotas")
+	}
+	if err != nil {
+		return file, err
 	}
 
 	for _, m := range members {

@@ -115,7 +115,7 @@ func TestDigestsAreStable(t *testing.T) {
 		Paused: true,
 	})
 	got := merger{file: schedule}.digests()
-	want := map[string]string{"spec": "SPEC", "task": "TASK", "paused": "PAUSED"}
+	want := map[string]string{"spec": "3CXlLSKaI8Mh", "task": "AUSSiyq0r7M5", "paused": "8aGFCzFGpQJG"}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
