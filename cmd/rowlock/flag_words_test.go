@@ -81,7 +81,7 @@ func TestFieldsHaveFlags(t *testing.T) {
 		{"schedule put s q", &rowlockv1.ScheduleSpec{}, ""},
 		{"schedule put s q", &rowlockv1.PutScheduleRequest{}, "spec misfire task paused dry_run skip_if_ended request_id schedule " +
 			"revision next_at next_due_at next_times queued_at live_task_ids live_workflow_ids live_batch_ids health live_tasks created_at updated_at runs failures ended description " +
-			"effective_deadline_seconds"},
+			"effective_deadline_seconds etag declared"},
 		{"queue set mail", &rowlockv1.QueueSettings{}, "backoff"},
 		{"batch create", &rowlockv1.CreateBatchRequest{}, "added_by"},
 		{"task list", &rowlockv1.ListTasksRequest{}, "newest_first omit_payload older_than_seconds stale"},
