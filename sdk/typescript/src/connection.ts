@@ -28,7 +28,7 @@ export interface ConnectionConfig {
    * `ROWLOCK_ADDR` with port 7302 for 7300, then `http://127.0.0.1:7302`. `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` apply.
    */
   addrs?: string | readonly string[] | undefined;
-  /** The API token, or a function that returns it for each request. `ROWLOCK_TOKEN`. */
+  /** The API token, or a function that returns it for each request or enqueue, in the caller's asynchronous context. `ROWLOCK_TOKEN`. */
   token?: string | (() => string | Promise<string>) | undefined;
   /** A file with the API token, read for each request. `ROWLOCK_TOKEN_FILE`. */
   tokenFile?: string | undefined;

@@ -5,7 +5,7 @@ import type { Receipt } from "./errors.js";
 import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import { ProxyLimitError } from "./failures.js";
 import { withoutLeases } from "./lease.js";
-import type { Caller } from "./link.js";
+import { type Caller, callersToken } from "./link.js";
 import { type Bounds, Numbering } from "./numbering.js";
 import { onAbort } from "./signals.js";
 
@@ -42,11 +42,12 @@ interface EnqueueResponse {
 }
 
 /**
- * Producer sends tasks. Tasks that are enqueued while requests are in flight share the next request; no timer delays them. The servers
- * apply each request once, however often it is sent.
+ * Producer sends tasks. Tasks that are enqueued with the same token while requests are in flight share the next request; no timer delays
+ * them. The servers apply each request once, however often it is sent.
  */
 export class Producer {
-  readonly #queue: Waiting[] = [];
+  /** The unsent tasks by the result of the token function, which is undefined if the client has none. */
+  readonly #queues = new Map<string | undefined, Waiting[]>();
   #scheduled = false;
   #inFlight = 0;
   /** Lowered when a proxy rejects a request. */
@@ -71,13 +72,40 @@ export class Producer {
         return receipt as Receipt;
       });
     }
-    if (signal?.aborted)
-      return Promise.reject(new RowlockError("aborted", "the call was aborted", { cause: signal.reason }));
+    if (typeof this.link.connection.token === "function") return this.#withCallersToken(text, signal);
+    return this.#share(text, undefined, signal);
+  }
+
+  /** Enqueues a task in a shared request. The link cannot renew the token of such a request, so each caller does that for itself. */
+  async #withCallersToken(task: string, signal: AbortSignal | undefined): Promise<Receipt> {
+    const token = await this.#token(signal);
+    try {
+      return await this.#share(task, token, signal);
+    } catch (e) {
+      if (!RowlockError.is(e, "denied") || e.reason !== "unauthenticated") throw e;
+      const renewed = await this.#token(signal).catch(() => token);
+      if (renewed === token) throw e;
+      return this.#share(task, renewed, signal);
+    }
+  }
+
+  /** Returns the result of the token function, unless the call is aborted first. */
+  #token(signal: AbortSignal | undefined): Promise<string | undefined> {
+    return new Promise((resolve, reject) => {
+      if (signal?.aborted) return reject(abortedBeforeSending(signal.reason));
+      const forget = onAbort(signal, () => reject(abortedBeforeSending(signal?.reason)));
+      callersToken(this.link.connection).then(resolve, reject).finally(forget);
+    });
+  }
+
+  /** Queues a task for the next request that has its token. */
+  #share(task: string, token: string | undefined, signal: AbortSignal | undefined): Promise<Receipt> {
+    if (signal?.aborted) return Promise.reject(abortedBeforeSending(signal.reason));
     let forget = (): void => {};
     const receipt = new Promise<Receipt>((resolve, reject) => {
-      const waiting: Waiting = { task: text, queuedAt: performance.now(), resolve, reject };
-      forget = onAbort(signal, () => this.#abort(waiting, signal?.reason));
-      this.#queue.push(waiting);
+      const waiting: Waiting = { task, queuedAt: performance.now(), resolve, reject };
+      forget = onAbort(signal, () => this.#abort(waiting, token, signal?.reason));
+      this.#queues.getOrInsertComputed(token, () => []).push(waiting);
     });
     this.#flushSoon();
     return signal ? receipt.finally(forget) : receipt;
@@ -102,11 +130,12 @@ export class Producer {
     return receipts;
   }
 
-  #abort(waiting: Waiting, cause: unknown): void {
-    const at = this.#queue.indexOf(waiting);
+  #abort(waiting: Waiting, token: string | undefined, cause: unknown): void {
+    const queue = this.#queues.get(token) ?? [];
+    const at = queue.indexOf(waiting);
     if (at >= 0) {
-      this.#queue.splice(at, 1);
-      waiting.reject(new RowlockError("aborted", "the call was aborted before the task was sent", { cause }));
+      queue.splice(at, 1);
+      waiting.reject(abortedBeforeSending(cause));
     } else {
       const message = "the call was aborted after the task was sent: it may or may not be enqueued";
       waiting.reject(new RowlockError("unknown_outcome", message, { cause }));
@@ -123,31 +152,42 @@ export class Producer {
 
   #flush(): void {
     this.#scheduled = false;
-    const { retryFor } = this.link.patience;
-    for (let first = this.#queue[0]; first && this.#inFlight < this.maxInFlight; first = this.#queue[0]) {
-      let count = chunkEnd(this.#queue, 0, (w) => w.task.length, this.#maxBytes);
-      if (this.#failingSince === undefined || retryFor === 0) {
-        void this.#fly(this.#queue.splice(0, count), undefined);
-        continue;
-      }
-      // During an outage, time in the queue counts towards retryFor. Only calls of about the same age can share a deadline.
-      const since = Math.max(first.queuedAt, this.#failingSince);
-      while ((this.#queue[count - 1] as Waiting).queuedAt > since + retryFor / 10) count--;
-      const list = this.#queue.splice(0, count);
-      if (performance.now() - since < retryFor) {
-        void this.#fly(list, since);
-      } else {
-        const error = new RowlockError("unavailable", `no server has been available for ${retryFor / 1000} s`);
-        for (const w of list) w.reject(error);
-      }
+    for (const [token, queue] of this.#queues) {
+      if (this.#inFlight >= this.maxInFlight) return;
+      this.#sendNext(queue, token);
+      // A queue that is added again goes last, and this loop reaches it again. So the tokens take turns.
+      this.#queues.delete(token);
+      if (queue.length > 0) this.#queues.set(token, queue);
     }
   }
 
-  async #fly(list: Waiting[], since: number | undefined): Promise<void> {
+  /** Takes the tasks of one request from a queue, and sends them unless their time is up. */
+  #sendNext(queue: Waiting[], token: string | undefined): void {
+    const [first] = queue;
+    if (!first) return; // its calls were aborted
+    const { retryFor } = this.link.patience;
+    let count = chunkEnd(queue, 0, (w) => w.task.length, this.#maxBytes);
+    if (this.#failingSince === undefined || retryFor === 0) {
+      void this.#fly(queue.splice(0, count), { token });
+      return;
+    }
+    // During an outage, time in the queue counts towards retryFor. Only calls of about the same age can share a deadline.
+    const since = Math.max(first.queuedAt, this.#failingSince);
+    while ((queue[count - 1] as Waiting).queuedAt > since + retryFor / 10) count--;
+    const list = queue.splice(0, count);
+    if (performance.now() - since < retryFor) {
+      void this.#fly(list, { since, token });
+    } else {
+      const error = new RowlockError("unavailable", `no server has been available for ${retryFor / 1000} s`);
+      for (const w of list) w.reject(error);
+    }
+  }
+
+  async #fly(list: Waiting[], bounds: Bounds): Promise<void> {
     this.#inFlight++;
     const sentAt = performance.now();
     const chunk = { tasks: list.map((w) => w.task), requestId: undefined, merged: true };
-    const { receipts, failure } = await this.#deliver([chunk], { since });
+    const { receipts, failure } = await this.#deliver([chunk], bounds);
     const failing = failure && ["unavailable", "unknown_outcome", "overloaded"].includes(failure.code);
     this.#failingSince = failing ? (this.#failingSince ?? sentAt) : undefined;
     list.forEach((w, i) => {
@@ -176,7 +216,7 @@ export class Producer {
         const { results } = await this.#numbering.enqueue<EnqueueResponse>(
           list,
           requestId,
-          accepted ? { signal: bounds.signal } : bounds,
+          accepted ? { ...bounds, since: undefined } : bounds,
         );
         if (results?.length !== tasks.length) {
           throw new RowlockError("unknown_outcome", "the response does not have a result for each task");
@@ -213,6 +253,10 @@ export class Producer {
     }
     return { receipts, failure: accepted ? undefined : failure };
   }
+}
+
+function abortedBeforeSending(cause: unknown): RowlockError {
+  return new RowlockError("aborted", "the call was aborted before the task was sent", { cause });
 }
 
 /** Reports whether a request was rejected for its size or for a malformed task, so that part of it may succeed. */

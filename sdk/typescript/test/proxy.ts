@@ -3,13 +3,18 @@ import { createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import type { TestContext } from "node:test";
-import { Client } from "@rowlock/sdk";
+import { Client, type ClientConfig } from "@rowlock/sdk";
 import type { Server } from "./server.ts";
 
 export type Rule = (path: string, body: Buffer) => { status: number; body?: object } | "lose the response" | undefined;
 
 /** Returns a client whose requests pass through a proxy. */
-export async function throughProxy(t: Pick<TestContext, "after">, server: Server, rule: Rule): Promise<Client> {
+export async function throughProxy(
+  t: Pick<TestContext, "after">,
+  server: Server,
+  rule: Rule,
+  config: ClientConfig = {},
+): Promise<Client> {
   const proxy = createServer(async (req, res) => {
     const body = await buffer(req).catch(() => Buffer.alloc(0));
     const verdict = rule(req.url ?? "", body);
@@ -22,5 +27,5 @@ export async function throughProxy(t: Pick<TestContext, "after">, server: Server
   }).listen(0, "127.0.0.1");
   await once(proxy, "listening");
   t.after(() => proxy.close().closeAllConnections());
-  return new Client({ addrs: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`, logger: null });
+  return new Client({ addrs: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`, logger: null, ...config });
 }

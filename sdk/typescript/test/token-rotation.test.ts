@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, it } from "node:test";
 import { RowlockError, task } from "@rowlock/sdk";
+import { type Rule, throughProxy } from "./proxy.ts";
 import { binary, serverForFile } from "./server.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "rowlock-rotation-"));
@@ -82,4 +83,77 @@ it("a shared wait has its caller's token", { timeout: 120_000 }, async (t) => {
   const foreign = request.run(sales, () => client.wait(id));
   await assert.rejects(foreign, (e) => isDenied(e) || RowlockError.is(e, "not_found"));
   assert.equal((await own).state, "cancelled");
+});
+
+async function createProducer(queue: string): Promise<string> {
+  const grants = [{ role: "producer", queues: [queue] }];
+  const { secret } = await admin.call<{ secret: string }>("POST", "/tokens", { name: queue, grants });
+  return secret;
+}
+
+it("a merged enqueue has its caller's token", { timeout: 120_000 }, async (t) => {
+  const tokens = { orders: await createProducer("orders"), refunds: await createProducer("refunds") };
+  const request = new AsyncLocalStorage<string>();
+  const client = server.client({ token: async () => request.getStore() ?? "" });
+  t.after(() => client.close());
+  const enqueue = (caller: keyof typeof tokens, queue: string): Promise<string> =>
+    request
+      .run(tokens[caller], () => client.enqueue("job", undefined, { queue }))
+      .then(
+        () => "enqueued",
+        (e: RowlockError) => e.code,
+      );
+
+  for (let round = 0; round < 12; round++) {
+    const outcomes = await Promise.all([
+      enqueue("orders", "orders"),
+      enqueue("refunds", "orders"),
+      enqueue("refunds", "refunds"),
+      enqueue("orders", "refunds"),
+    ]);
+    assert.deepEqual(outcomes, ["enqueued", "denied", "enqueued", "denied"]);
+  }
+  for (const queue of Object.keys(tokens)) assert.equal((await admin.queues.get(queue)).pending, 12);
+});
+
+it("enqueues share requests and a producer session only with their token", { timeout: 120_000 }, async (t) => {
+  const busy = await createProducer("busy");
+  const rare = await createProducer("rare");
+  const request = new AsyncLocalStorage<string>();
+  const sent: string[] = [];
+  const note: Rule = (path, body) => {
+    if (path === "/v1/producers") sent.push("open");
+    if (path !== "/v1/tasks") return undefined;
+    const { tasks, producer_id } = JSON.parse(body.toString());
+    sent.push(`${tasks.length} ${tasks[0].queue} ${producer_id ? "numbered" : "with an ID"}`);
+    return undefined;
+  };
+  const client = await throughProxy(t, server, note, { token: () => request.getStore() ?? busy, inFlight: 1 });
+  const enqueueBusy = () => client.enqueue("job", undefined, { queue: "busy" });
+  const enqueueRare = () => request.run(rare, () => client.enqueue("job", undefined, { queue: "rare" }));
+  while (!sent.includes("open")) await enqueueBusy();
+
+  sent.length = 0;
+  await Promise.all([enqueueRare(), enqueueBusy(), enqueueRare(), enqueueBusy(), enqueueBusy()]);
+  assert.deepEqual(sent, ["2 rare with an ID", "3 busy numbered"]);
+});
+
+it("an enqueue tries one more token from a function", { timeout: 120_000 }, async (t) => {
+  const valid = await createProducer("renewed");
+  let calls = 0;
+  const renewed = server.client({ token: () => (calls++ < 2 ? "expired" : valid) });
+  t.after(() => renewed.close());
+  await Promise.all([1, 2].map((n) => renewed.enqueue("job", n, { queue: "renewed" })));
+  assert.equal((await admin.queues.get("renewed")).pending, 2);
+
+  const neverValid = server.client({ token: () => `invalid${calls++}` });
+  t.after(() => neverValid.close());
+  await assert.rejects(neverValid.enqueue("job"), isDenied);
+});
+
+it("an enqueue can be aborted while it waits for its token", { timeout: 120_000 }, async (t) => {
+  const abort = new AbortController();
+  const client = server.client({ token: () => new Promise<string>(() => abort.abort()) });
+  t.after(() => client.close());
+  await assert.rejects(client.enqueue("job", undefined, { signal: abort.signal }), { code: "aborted" });
 });
