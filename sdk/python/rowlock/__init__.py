@@ -22,6 +22,7 @@ from rowlock.combining import combine
 from rowlock.discovery import discover
 from rowlock.errors import (
     BatchClosedError,
+    ChangedMeanwhileError,
     ChildFailed,
     ClosedError,
     ConflictError,
@@ -90,6 +91,7 @@ __all__ = [
     "BatchClosedError",
     "BatchReceipt",
     "Canary",
+    "ChangedMeanwhileError",
     "ChildFailed",
     "Client",
     "ClosedError",

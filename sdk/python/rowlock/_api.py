@@ -24,6 +24,9 @@ environment_clients: WeakValueDictionary[int, Any] = WeakValueDictionary()
 test_blocks: list[Callable[[Any], None]] = []
 """A function for each open test block. The last one gets every new client that takes its address from the environment."""
 
+OMITTED: Any = ...
+"""The default of an argument for which a missing value would widen the call."""
+
 
 class Api(Protocol):
     """The part of `Client` that makes calls."""
@@ -71,13 +74,34 @@ class Resource(Patchable):
     def _get(self, name: str, query: Query | None = None) -> Any:
         return self._client.call("GET", self._path(name), query=query)
 
-    def _post(self, name: str, verb: str) -> Any:
+    def _post(self, name: str, verb: str, **fields: Any) -> Any:
+        request = self._action(name, verb, **fields)
+        return self._client.call(request.method, request.path, request.body)
+
+    def _action(self, name: str, verb: str, **fields: Any) -> _plan.Request:
         if not name:
             raise errors.InvalidError(f"{verb} needs an ID or name, not {name!r}")
-        return self._client.call("POST", f"{self._path(name)}:{verb}", {"request_id": uuid.uuid4().hex})
+        return _plan.Request("POST", f"{self._path(name)}:{verb}", fields | {"request_id": uuid.uuid4().hex})
 
     def _list(self, query: Query | None = None) -> Iterator[Message]:
         return self._client.pages(f"/v1/{self._collection}", self._collection, query)
+
+
+def condition(etag: str) -> Message:
+    """Return the field that makes a write conditional, unless the argument was omitted. A missing value never disables it."""
+    if etag is OMITTED:
+        return {}
+    if not isinstance(etag, str) or not etag:
+        raise errors.InvalidError(
+            f'etag must be "none" or the etag that get returns, not {etag!r}: '
+            "get returns one from feature level 15, and for a schedule only with the reader role"
+        )
+    return {"etag": etag}
+
+
+def owner_of(message: Message) -> Message:
+    """Return the field `owner` of the record for a queue or schedule."""
+    return {"owner": (message.get("declared") or {}).get("owner")}
 
 
 def stored_result(task: Message) -> bytes:

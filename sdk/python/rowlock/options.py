@@ -209,6 +209,17 @@ _PARENTS = {
     "depends_on": ("task_id", "success"), "depends_on_failure": ("task_id", "failure"), "depends_on_end": ("task_id", "any"),
     "after": ("ref", "success"), "after_failure": ("ref", "failure"), "after_end": ("ref", "any"),
 }  # fmt: skip
+_OTHER_FIELDS = {
+    "delay": ("delay_seconds",), "give_up_after": ("give_up_after_seconds",), "cancel_on_parent_failure": ("on_parent_failure",),
+    "singleton": ("singleton_key", "ordered"), "ordered": ("singleton_key", "ordered"),
+}  # fmt: skip
+
+
+def replaced_fields(name: str, value: object) -> tuple[str, ...]:
+    """Return the fields of a stored task that no longer apply once an option has this value."""
+    if name == "unique" and value is None:
+        return ("unique_key", "unique_mode", "unique_window_seconds", "debounce_max_seconds")
+    return _OTHER_FIELDS.get(name) or (_RENAMED.get(name) or _SECONDS.get(name) or name,)
 
 
 def check(options: Mapping[str, Any]) -> None:

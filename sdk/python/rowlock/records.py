@@ -406,6 +406,10 @@ class QueueInfo:
     """None if no circuit breaker is open."""
     history_limit_bytes: int | None = None
     """The limit on `history_bytes` that is in force; 0 is no limit. None in a list."""
+    etag: str = ""
+    """Identifies these settings, for a conditional write. It is "none" without settings, and empty below feature level 15."""
+    owner: str = ""
+    """The owner of the file from which `rowlock apply` has stored the settings, if any."""
 
 
 @dataclass(frozen=True)
@@ -451,6 +455,77 @@ class ScheduleSpec:
     jitter_seconds: float = 0.0
     start_at: datetime | None = None
     end_at: datetime | None = None
+
+
+@dataclass(frozen=True)
+class ScheduleMisfire:
+    """Which ticks fire if they are more than `grace_seconds` late. `policy` is fire_once, skip or catch_up."""
+
+    policy: str = ""
+    catch_up_ticks: int = 0
+    grace_seconds: float = 0.0
+
+
+@dataclass(frozen=True)
+class ScheduledTask:
+    """A task that each tick of a schedule enqueues. Its options have the names of the API, and 0 is the queue's default."""
+
+    queue: str = ""
+    kind: str = ""
+    payload: bytes = b""
+    """The payload after decryption, with its placeholders. `decode_payload` returns its value."""
+    unreadable: str = ""
+    """Why this record lacks the payload, as in a list or without the payload key."""
+    priority: int = 5
+    delay_seconds: float = 0.0
+    max_attempts: int = 0
+    max_worker_deaths: int = 0
+    timeout_seconds: float = 0.0
+    ttl_seconds: float = 0.0
+    give_up_after_seconds: float = 0.0
+    cost: int = 0
+    backoff: dict[str, Any] | None = None
+    on_failure: FailureHandler | None = None
+    unique_key: str = ""
+    unique_mode: str = ""
+    unique_window_seconds: float = 0.0
+    debounce_max_seconds: float = 0.0
+    fair_key: str = ""
+    singleton_key: str = ""
+    ordered: bool = False
+    sticky_key: str = ""
+    require: dict[str, str] = field(default_factory=dict)
+    labels: dict[str, str] = field(default_factory=dict)
+    trace_context: str = ""
+    ref: str = ""
+    """Its name in a workflow."""
+    dependencies: list[Dependency] = field(default_factory=list)
+    on_parent_failure: str = ""
+
+    def decode_payload(self, into: Any = Any) -> Any:
+        """Read the payload like `TaskInfo.decode_payload`. Raise `ValueError` if it is `unreadable`."""
+        if self.unreadable:
+            raise ValueError(f"cannot read the payload of the scheduled task {self.kind!r}: {self.unreadable}")
+        return _values.load_payload(self.payload, into)
+
+
+@dataclass(frozen=True)
+class ScheduledWorkflow:
+    """A workflow that each tick of a schedule enqueues."""
+
+    name: str = ""
+    tasks: list[ScheduledTask] = field(default_factory=list)
+
+
+@dataclass(frozen=True)
+class ScheduledBatch:
+    """A batch that each tick of a schedule creates, with its callbacks."""
+
+    name: str = ""
+    tasks: list[ScheduledTask] = field(default_factory=list)
+    on_success: ScheduledTask | None = None
+    on_death: ScheduledTask | None = None
+    on_complete: ScheduledTask | None = None
 
 
 @dataclass(frozen=True)
@@ -524,6 +599,21 @@ class ScheduleInfo:
     """The value of `succeed_within`."""
     health: ScheduleHealth | None = None
     """None in a preview, and if the server is too old to report it."""
+    task: ScheduledTask | None = None
+    """What each tick enqueues. Exactly one of `task`, `workflow` and `batch` is set."""
+    workflow: ScheduledWorkflow | None = None
+    batch: ScheduledBatch | None = None
+    misfire: ScheduleMisfire = field(default_factory=ScheduleMisfire)
+    history_ticks: int = 0
+    """The value of `keep_ticks`."""
+    effective_deadline_seconds: float = 0.0
+    """The deadline of the next run, which may be the default. It is 0 in a list or preview."""
+    redacted: bool = False
+    """The token has only the viewer role, so the payloads are unreadable."""
+    etag: str = ""
+    """Identifies this definition, for a conditional write. Empty in a list or preview, if redacted, and below feature level 15."""
+    owner: str = ""
+    """The owner of the file from which `rowlock apply` has stored the schedule, if any."""
 
 
 @dataclass(frozen=True)

@@ -99,7 +99,7 @@ class CommandTest(unittest.TestCase):
                 finally:
                     connection.close()
 
-            do_GET = do_POST = do_DELETE = forward  # noqa: N815
+            do_GET = do_POST = do_PUT = do_DELETE = forward  # noqa: N815
 
             def log_message(self, *_):
                 pass

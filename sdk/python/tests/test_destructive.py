@@ -32,6 +32,14 @@ def by_name(unknown: str, existing: str) -> dict[str, list[Case]]:
     }
 
 
+def conditional(existing: str) -> dict[str, list[Case]]:
+    cases = by_name("unknown", existing)
+    cases["unknown"].append(case(rowlock.ChangedMeanwhileError, existing, etag="0123456789abcdef"))
+    cases["empty"].append(case(InvalidError, existing, etag=""))
+    cases["missing"].append(case(InvalidError, existing, etag=None))
+    return cases
+
+
 def by_ids(*more: Case) -> dict[str, list[Case]]:
     return {
         "unknown": [case(NotFoundError, UNKNOWN_ID), case(TypeError, UNKNOWN_ID, where="false"), *more],
@@ -66,8 +74,9 @@ CALLS = {
     "acancel": CANCEL,
     "delete": by_ids(case(InvalidError, UNKNOWN_ID, only_state="failed"), case(InvalidError, UNKNOWN_ID, only_state="")),
     "queues.purge": by_name("unknown", "q"),
-    "queues.delete": by_name("unknown", "empty"),
-    "schedules.delete": by_name("unknown", "shop-a"),
+    "queues.delete": conditional("empty"),
+    "schedules.delete": conditional("shop-a"),
+    "schedules.adelete": conditional("shop-a"),
     "batches.cancel": by_name(UNKNOWN_ID, UNKNOWN_ID),
     "workflows.cancel": by_name(UNKNOWN_ID, UNKNOWN_ID),
     "operations.abort": by_name(UNKNOWN_ID, UNKNOWN_ID),

@@ -14,7 +14,7 @@ LAYERS = {
         _version _xchacha errors keyring options records""",
     "transport": "_aio _api _changes _config _failures _http _level _member _plan _producer _retry _shared_waits _waits _wire",
     "attempt": "_control _django* _hooks _interrupt _steps* _trace hooks logs running",
-    "client": "_stream_reader batches client operations outbox queues schedules watch workflows",
+    "client": "_schedule_definition _stream_reader batches client operations outbox queues schedules watch workflows",
     "tasks": """_attempt _combiner _declaration _handlers _kind_warnings _kinds combining discovery failure_handlers outcome
         periodic steps tasks""",
     "worker": """_channel _dispatcher _exchange _failure_log _health _heartbeat_process _hosting _in_process _launch _loop _output
