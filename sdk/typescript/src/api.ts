@@ -66,6 +66,11 @@ export function query(parameters: Record<string, string | number | boolean | rea
   return text ? `?${text}` : "";
 }
 
+/** Adds parameters to a path, which may already have some. */
+export function withQuery(path: string, parameters: Parameters<typeof query>[0]): string {
+  return path + query(parameters).replace("?", path.includes("?") ? "&" : "?");
+}
+
 /** Encodes a name as a path segment. */
 export function part(name: string): string {
   return encodeURIComponent(name);

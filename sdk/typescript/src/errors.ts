@@ -13,6 +13,7 @@ import { inspect } from "node:util";
  * | `draining` (`state`) | the queue takes no new tasks |
  * | `batch_closed` (`state`) | the batch takes no more tasks |
  * | `signal_too_late` (`state`) | the task no longer waits for the signal |
+ * | `changed_meanwhile` (`state`) | a conditional write was refused, because the object no longer has the given `etag` |
  * | `overloaded` | the servers are overloaded, or the rate of a quota or token allowed no retry in time (`reason` is `rate_limited`) |
  * | `no_space` | the servers take no new tasks because their disks are full |
  * | `no_memory` | the servers refuse new tasks because the backlog fills their memory; see `retryAfter` |
@@ -36,6 +37,7 @@ export type ErrorCode =
   | "draining"
   | "batch_closed"
   | "signal_too_late"
+  | "changed_meanwhile"
   | "overloaded"
   | "no_space"
   | "no_memory"
@@ -65,7 +67,7 @@ export interface ErrorDetails {
 
 /** The codes that `RowlockError.is` accepts for a code. */
 type Matching<Code extends ErrorCode> = Code extends "state"
-  ? Code | "stale_lease" | "draining" | "batch_closed" | "signal_too_late"
+  ? Code | "stale_lease" | "draining" | "batch_closed" | "signal_too_late" | "changed_meanwhile"
   : Code;
 
 const brand = Symbol.for("rowlock.error");
@@ -145,7 +147,13 @@ export class PartialError extends RowlockError {
   }
 }
 
-const STATE_CODES = new Set<ErrorCode>(["stale_lease", "draining", "batch_closed", "signal_too_late"]);
+const STATE_CODES = new Set<ErrorCode>([
+  "stale_lease",
+  "draining",
+  "batch_closed",
+  "signal_too_late",
+  "changed_meanwhile",
+]);
 
 /** An error response of the API. */
 export interface ApiError {
@@ -162,6 +170,7 @@ const REASONS: Record<string, ErrorCode> = {
   draining: "draining",
   batch_closed: "batch_closed",
   signal_too_late: "signal_too_late",
+  changed_meanwhile: "changed_meanwhile",
   no_space: "no_space",
   no_memory: "no_memory",
   queue_full: "queue_full",
@@ -169,6 +178,8 @@ const REASONS: Record<string, ErrorCode> = {
   mailbox_full: "mailbox_full",
   position_lost: "position_lost",
 };
+
+const ABORTED = 10;
 
 // By gRPC status code.
 const CODES: Record<number, ErrorCode> = {
@@ -192,7 +203,9 @@ export const LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.13.0/doc
 
 /** Converts a server's error, of a whole request or of one task. */
 export function errorOf(e: ApiError, extra: ErrorDetails = {}): RowlockError {
-  const code = REASONS[e.reason ?? ""] ?? CODES[e.code ?? 13] ?? "internal";
+  // An aborted request is retried, whatever its reason.
+  const byReason = e.code === ABORTED ? undefined : REASONS[e.reason ?? ""];
+  const code = byReason ?? CODES[e.code ?? 13] ?? "internal";
   return new RowlockError(code, e.message || e.status || "the server gave no reason", {
     reason: e.reason || undefined,
     existingId: code === "conflict" ? (extra.existingId ?? e.details?.task_id) : undefined,

@@ -35,17 +35,8 @@ export function isForgotten({ reason = "" }: RowlockError): boolean {
 
 /** Reports whether a server's error proves that no earlier attempt was applied: it would have replayed that response. */
 export function isFinal(e: RowlockError): boolean {
-  const final = [
-    "invalid",
-    "not_found",
-    "conflict",
-    "state",
-    "stale_lease",
-    "draining",
-    "batch_closed",
-    "signal_too_late",
-  ];
-  return final.includes(e.code) && !isForgotten(e);
+  const isRefusal = ["invalid", "not_found", "conflict"].includes(e.code) || RowlockError.is(e, "state");
+  return isRefusal && !isForgotten(e);
 }
 
 /** Returns the message in a response, or its Failure. */

@@ -4,6 +4,7 @@ import { type ApiBreaker, type Breaker, breakerOf, type OpenBreakers } from "./b
 import type { CallOptions } from "./call.js";
 import { type Duration, seconds } from "./duration.js";
 import { RowlockError } from "./errors.js";
+import { type ApiVersioned, CONDITIONAL_OPTIONS, type ConditionalOptions, conditionOf, versionOf } from "./etag.js";
 import { type ApiHold, apiTarget, type Hold, type HoldOptions, type HoldTarget, holdOf, requireName } from "./holds.js";
 import { apiBackoff, type Backoff } from "./options.js";
 import { CALL_OPTIONS, callOptions, checkNone, checkRequest, optionCheck, strictCheck } from "./unknown-options.js";
@@ -79,7 +80,12 @@ const checkSettings = optionCheck<QueueSettings>(
     deadLetterRetention: true,
     keepStepValues: true,
   },
-  { limiter: "use rate", concurrency: "use maxRunning", attempts: "use maxAttempts" },
+  {
+    limiter: "use rate",
+    concurrency: "use maxRunning",
+    attempts: "use maxAttempts",
+    etag: "pass it in the third argument",
+  },
 );
 
 const checkRate = optionCheck<Rate>(
@@ -99,7 +105,8 @@ const checkPurge = optionCheck<CallOptions>("queues.purge", CALL_OPTIONS, {
   where: USE_OPERATION,
   dryRun: USE_OPERATION,
 });
-const checkDelete = optionCheck<CallOptions>("queues.delete", CALL_OPTIONS);
+const checkDelete = optionCheck<ConditionalOptions>("queues.delete", CONDITIONAL_OPTIONS);
+const checkSet = optionCheck<ConditionalOptions>("queues.set", CONDITIONAL_OPTIONS);
 
 /** A queue with its counts. */
 export interface QueueInfo {
@@ -127,6 +134,10 @@ export interface QueueInfo {
   workers: number;
   liveBytes: number;
   settings: QueueSettings;
+  /** Identifies these settings, for a conditional write. It is `none` without settings, and empty below feature level 15. */
+  etag: string;
+  /** The owner of the file from which `rowlock apply` has stored the settings, if any. */
+  owner?: string;
 }
 
 /** The limits of one fair key. They replace the queue's `keyMaxRunning` and `keyRate`. */
@@ -177,8 +188,9 @@ export class Queues {
   }
 
   /** Changes the given settings. A value of `undefined` restores the default. */
-  async set(name: string, s: QueueSettings, options: CallOptions = {}): Promise<QueueInfo> {
-    checkRequest("queues.set", options);
+  async set(name: string, s: QueueSettings, options: ConditionalOptions = {}): Promise<QueueInfo> {
+    checkSet(options);
+    const { etag, requires } = conditionOf(options);
     checkSettings(s);
     for (const r of [s.rate, s.keyRate]) checkRate(r);
     const values: Record<string, unknown> = {
@@ -211,8 +223,9 @@ export class Queues {
     const answer = await this.client.change<{ queue: object }>(
       "PUT",
       `/queues/${part(name)}`,
-      { settings: values, fields },
-      options,
+      { settings: values, fields, etag },
+      callOptions(options),
+      requires,
     );
     return queueInfo(answer.queue);
   }
@@ -243,10 +256,17 @@ export class Queues {
   }
 
   /** Deletes a queue with its settings and history. It must have no unfinished tasks. */
-  async delete(name: string, options: CallOptions = {}): Promise<void> {
+  async delete(name: string, options: ConditionalOptions = {}): Promise<void> {
     checkDelete(options);
-    const path = `/queues/${requiredPart("the queue", name)}`;
-    const { warning } = await this.client.change<{ warning?: string }>("DELETE", path, {}, options);
+    const { etag, requires } = conditionOf(options);
+    const path = `/queues/${requiredPart("the queue", name)}${query({ etag })}`;
+    const { warning } = await this.client.change<{ warning?: string }>(
+      "DELETE",
+      path,
+      {},
+      callOptions(options),
+      requires,
+    );
     if (warning) this.client.link.logger.warn(`rowlock: queue ${name}: ${warning}`);
   }
 
@@ -343,8 +363,9 @@ function fairKeyOf({ hold, max_running, ...rest }: KeyPage["keys"][number]): Fai
   return { ...key, ...(max_running && { maxRunning: max_running }), ...(hold && { hold: holdOf(hold) }) };
 }
 
-function queueInfo(queue: { open_breakers?: { count: number; first: ApiBreaker[] } }): QueueInfo {
-  const info = { settings: {}, ...fromApi(queue) } as unknown as QueueInfo;
+function queueInfo(queue: ApiVersioned & { open_breakers?: { count: number; first: ApiBreaker[] } }): QueueInfo {
+  const { declared: _, ...rest } = queue;
+  const info = { settings: {}, ...fromApi(rest), ...versionOf(queue) } as unknown as QueueInfo;
   const open = queue.open_breakers;
   if (open) info.openBreakers = { count: open.count, first: open.first.map(breakerOf) };
   return info;

@@ -1,17 +1,9 @@
-import { part } from "./api.js";
-import type { ApiClient } from "./api-client.js";
 import { type Codec, payloadSubject } from "./codec.js";
 import { headerOf } from "./keyring.js";
-import { HINTS_SUBJECT, splitLabels } from "./values/hints.js";
+import type { ApiTemplate, Templates } from "./schedule-definition.js";
+import { HINTS_SUBJECT, hintLabelsOf, splitLabels } from "./values/hints.js";
 
-type Template = { kind?: string; payload?: string; labels?: Record<string, string> } | null | undefined;
-
-/** The parts of a schedule, in the API's form, that contain tasks. */
-interface Templates {
-  task?: Template;
-  workflow?: { tasks?: Template[] } | null;
-  batch?: { on_success?: Template; on_death?: Template; on_complete?: Template; tasks?: Template[] } | null;
-}
+type Template = ApiTemplate | null | undefined;
 
 function listOf({ task, workflow, batch }: Templates): Template[] {
   const callbacks = [batch?.on_success, batch?.on_death, batch?.on_complete];
@@ -42,27 +34,18 @@ async function haveSameSealedHints(codec: Codec, a: Template, b: Template): Prom
 }
 
 /** Reuses the stored encoding of a schedule's unchanged payloads and hints. A random nonce would otherwise make every put a change. */
-export async function keepEncoding(
-  client: ApiClient,
-  name: string,
-  schedule: Templates,
-  signal: AbortSignal | undefined,
-): Promise<void> {
+export async function keepEncoding(codec: Codec, schedule: Templates, read: () => Promise<Templates>): Promise<void> {
   const tasks = listOf(schedule);
-  const plain = await Promise.all(tasks.map((t) => (t?.payload ? plainOf(client.codec, t) : undefined)));
+  const plain = await Promise.all(tasks.map((t) => (t?.payload ? plainOf(codec, t) : undefined)));
   if (!plain.some((bytes, i) => bytes && !bytes.equals(payloadOf(tasks[i])))) return;
-  // If the schedule cannot be read, it is new, or the put reports the error.
-  const response = await client
-    .call<{ schedule: Templates }>("GET", `/schedules/${part(name)}`, undefined, { signal })
-    .catch(() => undefined);
-  for (const [i, old] of listOf(response?.schedule ?? {}).entries()) {
+  // If the schedule cannot be read, it is new, or the write reports the error.
+  const stored = await read().catch(() => ({}));
+  for (const [i, old] of listOf(stored).entries()) {
     const [task, bytes] = [tasks[i], plain[i]];
     if (!task || !bytes || !old?.payload || old.kind !== task.kind) continue;
     const sameKey = headerOf(payloadOf(old)) === headerOf(payloadOf(task));
-    if (sameKey && (await plainOf(client.codec, old))?.equals(bytes)) task.payload = old.payload;
-    if (!(await haveSameSealedHints(client.codec, task, old))) continue;
-    const ofOld = splitLabels(old.labels).labels;
-    const hints = Object.entries(old.labels ?? {}).filter(([label]) => !Object.hasOwn(ofOld, label));
-    task.labels = { ...task.labels, ...Object.fromEntries(hints) };
+    if (sameKey && (await plainOf(codec, old))?.equals(bytes)) task.payload = old.payload;
+    if (!(await haveSameSealedHints(codec, task, old))) continue;
+    task.labels = { ...task.labels, ...hintLabelsOf(old.labels) };
   }
 }

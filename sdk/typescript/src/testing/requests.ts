@@ -34,6 +34,9 @@ export const SCHEDULE = `spec task workflow batch overlap paused dry_run misfire
   skip_if_ended revision next_at next_due_at next_times queued_at live_task_ids created_at updated_at live_tasks runs failures ended
   live_workflow_ids live_batch_ids description health effective_deadline_seconds`;
 
+/** The etag of every object. It lets a program reach its conditional write, which is refused as unsupported. */
+export const UNSUPPORTED_ETAG = "unsupported";
+
 export function unsupported(what: string): RowlockError {
   return new RowlockError(
     "invalid",

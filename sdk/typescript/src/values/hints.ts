@@ -72,6 +72,12 @@ export function splitLabels(all: Readonly<Record<string, string>> = {}): {
   return { labels, hints };
 }
 
+/** Returns those of a task's labels that carry its hints. */
+export function hintLabelsOf(all: Readonly<Record<string, string>> = {}): Record<string, string> {
+  const { labels } = splitLabels(all);
+  return Object.fromEntries(Object.entries(all).filter(([name]) => !Object.hasOwn(labels, name)));
+}
+
 /** Parses hints, and ignores malformed ones. It throws the codec's error if it cannot decrypt them. */
 export async function readHints(codec: Codec, text: string): Promise<Hints | undefined> {
   if (text === "") return undefined;
