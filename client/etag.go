@@ -16,8 +16,8 @@ const NoETag = protocol.NoETag
 type etagKey struct{}
 
 // IfMatch returns a context that makes a write conditional. The write fails with [ErrChanged] unless
-// its object still has the given ETag, or the write would change nothing. An empty etag is no
-// condition.
+// its object still has the given ETag, or the write would change nothing. With an empty etag, as from a
+// form that lacks it, the write fails with [ErrInvalid].
 //
 // It applies to Put, PutWorkflow, PutBatch, Update and Delete of [Schedules], and to Set and Delete
 // of [Queues] and [Quotas].
@@ -25,10 +25,13 @@ func IfMatch(ctx context.Context, etag string) context.Context {
 	return context.WithValue(ctx, etagKey{}, etag)
 }
 
-// etagOf returns the condition that IfMatch has set, or "".
-func etagOf(ctx context.Context) string {
-	etag, _ := ctx.Value(etagKey{}).(string)
-	return etag
+// etagOf returns the condition that IfMatch has set, or "" if there is none.
+func etagOf(ctx context.Context) (string, error) {
+	etag, isSet := ctx.Value(etagKey{}).(string)
+	if isSet && etag == "" {
+		return "", refuse("the ETag for IfMatch is empty: pass the one that a Get has returned, or NoETag")
+	}
+	return etag, nil
 }
 
 const (

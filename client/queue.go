@@ -299,11 +299,15 @@ func (q Queues) Set(
 		return nil, refuse("Breaker must be kind, key or off, not %q", settings.Breaker)
 	}
 
+	etag, err := etagOf(ctx)
+	if err != nil {
+		return nil, err
+	}
 	resp, err := q.service.SetQueue(ctx, &rowlockv1.SetQueueRequest{
 		Name:      name,
 		Settings:  convert[rowlockv1.QueueSettings](&settings),
 		Fields:    fields,
-		Etag:      etagOf(ctx),
+		Etag:      etag,
 		RequestId: requestID(ctx),
 	})
 	return one[QueueInfo](resp.GetQueue(), withOptionNames(err))
@@ -341,7 +345,11 @@ func (q Queues) Purge(ctx context.Context, name string) (uint64, error) {
 // live tasks, including dead letters, or is another queue's dead-letter queue. Enqueueing to the
 // same name creates the queue again.
 func (q Queues) Delete(ctx context.Context, name string) error {
-	req := &rowlockv1.DeleteQueueRequest{Name: name, Etag: etagOf(ctx), RequestId: requestID(ctx)}
+	etag, err := etagOf(ctx)
+	if err != nil {
+		return err
+	}
+	req := &rowlockv1.DeleteQueueRequest{Name: name, Etag: etag, RequestId: requestID(ctx)}
 	resp, err := q.service.DeleteQueue(ctx, req)
 	if warning := resp.GetWarning(); warning != "" {
 		q.client.warnings.WarnContext(ctx, "deleted a queue that is in use",

@@ -55,11 +55,15 @@ func (c *Client) Quotas() Quotas { return Quotas{rowlockv1.NewQuotaServiceClient
 // Set changes the limits listed in fields, by their API names such as memory_bytes or rate. Without
 // fields, it changes all non-zero limits. It creates the quota if necessary.
 func (q Quotas) Set(ctx context.Context, pattern string, l QuotaLimits, fields ...string) (*Quota, error) {
+	etag, err := etagOf(ctx)
+	if err != nil {
+		return nil, err
+	}
 	resp, err := q.service.SetQuota(ctx, &rowlockv1.SetQuotaRequest{
 		Pattern: pattern,
 		Limits:  convert[rowlockv1.QuotaLimits](&l),
 		Fields:  fields,
-		Etag:    etagOf(ctx),
+		Etag:    etag,
 	})
 	return one[Quota](resp.GetQuota(), err)
 }
@@ -81,6 +85,10 @@ func (q Quotas) List(ctx context.Context) iter.Seq2[*Quota, error] {
 
 // Delete removes a quota, or returns ErrNotFound.
 func (q Quotas) Delete(ctx context.Context, pattern string) error {
-	_, err := q.service.DeleteQuota(ctx, &rowlockv1.DeleteQuotaRequest{Pattern: pattern, Etag: etagOf(ctx), RequestId: requestID(ctx)})
+	etag, err := etagOf(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = q.service.DeleteQuota(ctx, &rowlockv1.DeleteQuotaRequest{Pattern: pattern, Etag: etag, RequestId: requestID(ctx)})
 	return err
 }

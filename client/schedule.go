@@ -311,16 +311,20 @@ func (s Schedules) put(
 	given []NewTask,
 	options []ScheduleOption,
 ) (*ScheduleInfo, error) {
+	etag, err := etagOf(ctx)
+	if err != nil {
+		return nil, err
+	}
 	req.Name = name
 	req.Spec = &rowlockv1.ScheduleSpec{Expression: expression}
 	req.Misfire = &rowlockv1.Misfire{}
 	req.RequestId = requestID(ctx)
-	req.Etag = etagOf(ctx)
+	req.Etag = etag
 	if err := applyScheduleOptions(req, options); err != nil {
 		return nil, err
 	}
 
-	req, err := s.withMiddleware(ctx, req, given)
+	req, err = s.withMiddleware(ctx, req, given)
 	if err != nil {
 		return nil, err
 	}
@@ -514,7 +518,11 @@ func (s Schedules) History(ctx context.Context, name string) iter.Seq2[*Schedule
 
 // Delete deletes a schedule and its history, but not its tasks.
 func (s Schedules) Delete(ctx context.Context, name string) error {
-	req := &rowlockv1.DeleteScheduleRequest{Name: name, Etag: etagOf(ctx), RequestId: requestID(ctx)}
-	_, err := s.service.DeleteSchedule(ctx, req)
+	etag, err := etagOf(ctx)
+	if err != nil {
+		return err
+	}
+	req := &rowlockv1.DeleteScheduleRequest{Name: name, Etag: etag, RequestId: requestID(ctx)}
+	_, err = s.service.DeleteSchedule(ctx, req)
 	return err
 }

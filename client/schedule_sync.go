@@ -41,7 +41,7 @@ var errEnded = errors.New("all its ticks are in the past")
 // to [Config].Logger. It also logs the server's warnings.
 func (s Schedules) Sync(ctx context.Context, declared []DeclaredSchedule, o SyncOptions) (deleted []string, err error) {
 	ctx = context.WithValue(ctx, requestIDKey{}, nil) // one ID cannot serve several requests
-	ctx = IfMatch(ctx, "")                            // and neither can one ETag
+	ctx = context.WithValue(ctx, etagKey{}, nil)      // and neither can one ETag
 	names := map[string]bool{}
 	for _, d := range declared {
 		if names[d.Name] {

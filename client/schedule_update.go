@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/client/keyring"
 	"github.com/rowlock/rowlock/internal/base/protocol"
@@ -17,10 +18,11 @@ import (
 // ScheduleChanges are the parts of a schedule that [Schedules.Update] changes. A zero field keeps the
 // stored value.
 type ScheduleChanges struct {
-	// Expression replaces the whole expression, including the lines of AlsoAt and ExceptOn.
+	// Expression replaces the times, including those of AlsoAt. The excluded dates stay, unless it or
+	// Options has others.
 	Expression string
 	// Args replace the kind and payload of a schedule's single task. The task keeps its queue and
-	// options, whatever defaults Args has.
+	// options, whatever defaults Args has, except those that the middleware sets.
 	Args Args
 	// Options change the settings that they name, such as InZone or TaskOptions.
 	Options []ScheduleOption
@@ -34,17 +36,21 @@ type ScheduleChanges struct {
 // ask its user again. It ignores [WithRequestID].
 func (s Schedules) Update(ctx context.Context, name string, changes ScheduleChanges) (info *ScheduleInfo, err error) {
 	ctx = context.WithValue(ctx, requestIDKey{}, nil) // each attempt is another request
-	if etagOf(ctx) != "" {
-		return s.updateOnce(ctx, name, changes)
+	etag, err := etagOf(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if etag != "" {
+		return s.updateOnce(ctx, name, etag, changes)
 	}
 	err = RetryChanged(ctx, func() error {
-		info, err = s.updateOnce(ctx, name, changes)
+		info, err = s.updateOnce(ctx, name, "", changes)
 		return err
 	})
 	return info, err
 }
 
-func (s Schedules) updateOnce(ctx context.Context, name string, changes ScheduleChanges) (*ScheduleInfo, error) {
+func (s Schedules) updateOnce(ctx context.Context, name, etag string, changes ScheduleChanges) (*ScheduleInfo, error) {
 	stored, err := s.getForUpdate(ctx, name)
 	if err != nil {
 		return nil, err
@@ -64,9 +70,10 @@ func (s Schedules) updateOnce(ctx context.Context, name string, changes Schedule
 		DeadlineSeconds: stored.GetDeadlineSeconds(),
 		Paused:          stored.GetPaused(),
 		Declared:        stored.GetDeclared(),
-		Etag:            cmp.Or(etagOf(ctx), stored.GetEtag()),
+		Etag:            cmp.Or(etag, stored.GetEtag()),
 		RequestId:       requestID(ctx),
 	}
+	excluded := excludedDates(stored.GetSpec().GetExpression())
 	req.Spec.Expression = cmp.Or(changes.Expression, stored.GetSpec().GetExpression())
 	if err := s.replaceArgs(ctx, req, changes.Args); err != nil {
 		return nil, err
@@ -79,7 +86,20 @@ func (s Schedules) updateOnce(ctx context.Context, name string, changes Schedule
 	if wasCatchingUp && req.GetMisfire().GetPolicy() != rowlockv1.Misfire_catch_up {
 		req.Misfire.CatchUpTicks = 0
 	}
+	if excludedDates(req.GetSpec().GetExpression()) == "" {
+		req.Spec.Expression += excluded
+	}
 	return s.send(ctx, req)
+}
+
+// excludedDates returns the lines of an expression that exclude dates, each after a newline.
+func excludedDates(expression string) (lines string) {
+	for line := range strings.SplitSeq(expression, "\n") {
+		if strings.HasPrefix(strings.TrimSpace(line), "except ") {
+			lines += "\n" + line
+		}
+	}
+	return lines
 }
 
 // getForUpdate returns a schedule in a form that can be put back without loss.
@@ -121,12 +141,12 @@ func (s Schedules) replaceArgs(ctx context.Context, req *rowlockv1.PutScheduleRe
 		return refuse("schedule %q submits a workflow or batch: replace it with PutWorkflow or PutBatch", req.GetName())
 	}
 
-	task, err := build(args, nil)
+	plain, err := build(args, nil)
 	if err != nil {
 		return err
 	}
-	put := &rowlockv1.PutScheduleRequest{Name: req.GetName(), Task: task}
-	if put, err = s.withMiddleware(ctx, put, []NewTask{{Args: args}}); err != nil {
+	put, err := s.withMiddleware(ctx, &rowlockv1.PutScheduleRequest{Name: req.GetName(), Task: plain}, []NewTask{{Args: args}})
+	if err != nil {
 		return err
 	}
 
@@ -135,5 +155,21 @@ func (s Schedules) replaceArgs(ctx context.Context, req *rowlockv1.PutScheduleRe
 	maps.DeleteFunc(req.Task.Labels, func(name, _ string) bool {
 		return strings.HasPrefix(name, protocol.TypesLabel) // they describe the old payload
 	})
+	copyChanges(req.Task, plain, put.GetTask())
 	return nil
+}
+
+// copyChanges gives t the options that the middleware has set or changed. Labels are added to t's.
+func copyChanges(t, before, after *rowlockv1.NewTask) {
+	changes := &rowlockv1.NewTask{}
+	for field, value := range after.ProtoReflect().Range {
+		if value.Equal(before.ProtoReflect().Get(field)) {
+			continue
+		}
+		changes.ProtoReflect().Set(field, value)
+		if !field.IsMap() {
+			t.ProtoReflect().Clear(field)
+		}
+	}
+	proto.Merge(t, changes)
 }

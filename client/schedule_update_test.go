@@ -19,7 +19,7 @@ func TestUpdateKeepsTheOtherFields(t *testing.T) {
 	defer c.Close()
 	_, err := rowlockv1.NewScheduleServiceClient(c.Conn()).PutSchedule(ctx, &rowlockv1.PutScheduleRequest{
 		Name:     "update-a",
-		Spec:     &rowlockv1.ScheduleSpec{Expression: "0 6 * * *", JitterSeconds: 60},
+		Spec:     &rowlockv1.ScheduleSpec{Expression: "0 6 * * *\nexcept *-12-25", JitterSeconds: 60},
 		Task:     &rowlockv1.NewTask{Queue: "updates", Kind: "old", MaxAttempts: 2, Labels: map[string]string{"team": "a", "rowlock.types": "x"}},
 		Misfire:  &rowlockv1.Misfire{Policy: rowlockv1.Misfire_catch_up, CatchUpTicks: 3},
 		Paused:   true,
@@ -37,7 +37,7 @@ func TestUpdateKeepsTheOtherFields(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	changed := got.Expression == "0 7 * * *" && got.TimeZone == "Asia/Tokyo" && got.Misfire == client.MisfireSkip &&
+	changed := got.Expression == "0 7 * * *\nexcept *-12-25" && got.TimeZone == "Asia/Tokyo" && got.Misfire == client.MisfireSkip &&
 		got.Kind == "report" && string(got.Payload) == `{"for":"finance"}`
 	kept := got.Jitter == time.Minute && got.Queue == "updates" && got.Task.GetMaxAttempts() == 2 && got.Paused && got.Owner == "shop"
 	if !changed || !kept || fmt.Sprint(got.Task.GetLabels()) != "map[team:a]" {
@@ -117,6 +117,9 @@ func TestIfMatchRefusesAnOutdatedWrite(t *testing.T) {
 		},
 	} {
 		for i, write := range writes {
+			if err := write(client.IfMatch(t.Context(), "")); !errors.Is(err, client.ErrInvalid) {
+				t.Errorf("write %d with an empty ETag: got %v, want ErrInvalid", i, err)
+			}
 			if err := write(client.IfMatch(t.Context(), etag)); (i == 0 && err != nil) || (i > 0 && !errors.Is(err, client.ErrChanged)) {
 				t.Errorf("write %d with the ETag %s: %v", i, etag, err)
 			}
@@ -158,5 +161,19 @@ func TestUpdateEncodesAPayloadOnce(t *testing.T) {
 		if got, err := c.Schedules().Get(client.AsStored(ctx), name); err != nil || string(got.Payload) != "encoded:1" {
 			t.Errorf("%+v: got %+v and %v, want the payload encoded:1", codec, got, err)
 		}
+	}
+}
+
+func TestUpdateAppliesTheMiddlewareToNewArgs(t *testing.T) {
+	byReader := addOption(func(_ context.Context, task client.NewTask) client.Option {
+		return client.FairKey(task.Args.(Report).For)
+	})
+	c, name := connectForSchedule(t, client.Config{Middleware: []client.Middleware{byReader}})
+	if _, err := c.Schedules().Put(t.Context(), name, "@yearly", Report{For: "sales"}, client.TaskOptions(client.MaxAttempts(2))); err != nil {
+		t.Fatal(err)
+	}
+	got, err := c.Schedules().Update(t.Context(), name, client.ScheduleChanges{Args: Report{For: "finance"}})
+	if err != nil || got.Task.GetFairKey() != "finance" || got.Task.GetMaxAttempts() != 2 {
+		t.Errorf("got %+v, error %v", got, err)
 	}
 }
