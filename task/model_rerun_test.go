@@ -31,7 +31,7 @@ func (m *model) keyRefusal(id task.ID) task.Code {
 	if m.level < rerunLevel || t == nil || t.State != task.DeadLetter {
 		return task.OK
 	}
-	if t.outdated {
+	if t.Outdated {
 		return task.KeyOutdated
 	}
 	if q := m.queue(cmp.Or(t.OriginQueue, t.Queue)); q != nil && t.UniqueKey != "" {
@@ -52,7 +52,7 @@ func (m *model) outdate(n task.NewTask, merged *modelTask) {
 		hadKey := t.State == task.DeadLetter && t.UniqueKey == n.UniqueKey && cmp.Or(t.OriginQueue, t.Queue) == n.Queue
 		hasKey := m.keys[key].holder == t.ID && m.owns(t.ID, key)
 		if (hadKey || hasKey) && t.Kind == n.Kind && len(t.Journal.Entries) == 0 {
-			t.outdated = t != merged
+			t.Outdated = t != merged
 		}
 	}
 }

@@ -192,12 +192,26 @@ func (j journal) hasDoneWork() bool {
 	return false
 }
 
+// WasBackfilled reports whether a backfill has created a later run for the tick of a task.
+func (v View) WasBackfilled(t *Task) bool {
+	return v.ledgerHas(t.Schedule, func(e LedgerEntry) bool {
+		return e.Outcome == TickFired && e.Origin == FromBackfill && e.Nominal == t.NominalTime && e.Task > t.ID
+	})
+}
+
 // IsWholeRun reports whether a schedule's history has a task as the whole run of a tick.
 func (v View) IsWholeRun(name string, id ID) bool {
+	return v.ledgerHas(name, func(e LedgerEntry) bool {
+		return e.Outcome == TickFired && e.Task == id && e.Group == NoGroup
+	})
+}
+
+// ledgerHas reports whether a schedule exists, and its history has a matching entry.
+func (v View) ledgerHas(name string, matches func(LedgerEntry) bool) bool {
 	schedule, ok := v.m.schedules.byName[name]
 	if !ok {
 		return false
 	}
-	isItsRun := func(e LedgerEntry) bool { return e.Outcome == TickFired && e.Task == id && e.Group == NoGroup }
-	return slices.ContainsFunc(schedule.ledger.page(0 /* before */, len(schedule.ledger.blocks)*ledgerBlockEntries), isItsRun)
+	entries := schedule.ledger.page(0 /* before */, len(schedule.ledger.blocks)*ledgerBlockEntries)
+	return slices.ContainsFunc(entries, matches)
 }

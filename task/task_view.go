@@ -60,6 +60,7 @@ type Task struct {
 	// Its dependencies and its origin.
 	DependsOn       []ID   // parents that it still waits for, or waited for
 	Predecessor     ID     // the task whose key it took by a debounce, until that task has ended
+	Outdated        bool   // a later task has replaced or debounced it while it was live
 	Parents         []Edge // all its dependencies; requires LevelFeatures
 	OnParentFailure ParentFailure
 	Workflow        ID     // 0 if it is in no workflow

@@ -293,3 +293,21 @@ func TestBackfillSkipsATickWhoseRunWasCopied(t *testing.T) {
 		h.expect(&pb.BackfillScheduleRequest{}, 0, 0, "-")
 	})
 }
+
+func TestCancelledRunIsNotCopiedAfterItsBackfill(t *testing.T) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
+		h := putHourly(t, m, &pb.PutScheduleRequest{})
+		first := h.expect(&pb.BackfillScheduleRequest{}, -1, 0, "++")
+		m.CancelAll(first...)
+		second := h.expect(&pb.BackfillScheduleRequest{}, 0, 0, "+")
+		m.CancelAll(second...)
+
+		resp, err := m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{Ids: append(first, second...)})
+		m.Check(err)
+		for i, r := range resp.GetResults() {
+			if refused := strings.Contains(r.GetError().GetMessage(), "a backfill has replaced it"); refused != (i == 1) {
+				t.Errorf("run %d: got %v", i, r)
+			}
+		}
+	})
+}

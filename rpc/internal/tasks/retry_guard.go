@@ -41,15 +41,17 @@ func newRetryGuard(ids []task.ID, keepDependencies, unfinishedOnly *bool) retryG
 
 // copies reports whether the request asks for a copy of t. Another task does the work of one that was
 // replaced, so that counts as completed.
-func (g retryGuard) copies(t *task.Task) bool {
-	if t.State == task.Completed || isReplaced(t) {
+func (g retryGuard) copies(v *raftfsm.View, t *task.Task) bool {
+	if t.State == task.Completed || isReplaced(v, t) {
 		return g.copiesCompleted
 	}
 	return t.State == task.Cancelled && g.copiesCancelled
 }
 
-func isReplaced(t *task.Task) bool {
-	return t.State == task.Cancelled && t.Reason == task.ReasonReplaced
+// isReplaced reports whether a newer task or a backfill does the work of a cancelled task, whether or
+// not that is why it was cancelled.
+func isReplaced(v *raftfsm.View, t *task.Task) bool {
+	return t.State == task.Cancelled && (t.Reason == task.ReasonReplaced || t.Outdated || v.WasBackfilled(t))
 }
 
 // names reports whether the request lists the task id.
@@ -59,14 +61,14 @@ func (g retryGuard) names(id task.ID) bool {
 }
 
 // retries reports whether the request also runs t.
-func (g retryGuard) retries(t *task.Task) bool {
-	return g.names(t.ID) && (t.State == task.DeadLetter || g.copies(t))
+func (g retryGuard) retries(v *raftfsm.View, t *task.Task) bool {
+	return g.names(t.ID) && (t.State == task.DeadLetter || g.copies(v, t))
 }
 
 // checkCopy returns an error if the request may not enqueue a copy of the finished task t.
 func (g retryGuard) checkCopy(v *raftfsm.View, t *task.Task) error {
-	if !g.copies(t) {
-		return errAlreadyFinished(t)
+	if !g.copies(v, t) {
+		return errAlreadyFinished(v, t)
 	}
 	if !g.keepDependencies {
 		return nil
@@ -100,7 +102,7 @@ func (g retryGuard) dependenciesMet(v *raftfsm.View, t *task.Task) (bool, error)
 		if err != nil {
 			return false, err
 		}
-		met := edge.When.MetBy(parent.State) && !g.retries(&parent)
+		met := edge.When.MetBy(parent.State) && !g.retries(v, &parent)
 		if parent.State == task.None {
 			// The history no longer says how the parent ended. If t had stopped waiting for it, it
 			// ended as required.
@@ -113,9 +115,9 @@ func (g retryGuard) dependenciesMet(v *raftfsm.View, t *task.Task) (bool, error)
 	return true, nil
 }
 
-func errAlreadyFinished(t *task.Task) error {
+func errAlreadyFinished(v *raftfsm.View, t *task.Task) error {
 	text := "it has already finished, so it was not run again: "
-	if isReplaced(t) {
+	if isReplaced(v, t) {
 		text = "a newer task or a backfill has replaced it, so it was not run again: "
 	}
 	text += "to run it again, retry it with unfinished_only=false (--unfinished-only=false)"

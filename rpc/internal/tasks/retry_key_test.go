@@ -79,3 +79,12 @@ func TestReplacedTaskNeedsTheOverride(t *testing.T) {
 		wantState(m, retry(anyway(), old)[0].GetNewId(), pb.Task_pending)
 	})
 }
+
+func TestCancelledTaskStaysOutdated(t *testing.T) {
+	eachRetry(t, func(t *testing.T, m *rpctest.Member, retry retryFunc) {
+		prices := deadWithKey(m, 2, "price", pb.UniqueMode_replace)
+		m.CancelAll(prices...)
+		wantGuarded(t, retry(retryOptions{}, prices[0])[0], "wrong_state", "replaced", "unfinished_only=false")
+		wantRetried(t, retry(retryOptions{}, prices[1])[0])
+	})
+}

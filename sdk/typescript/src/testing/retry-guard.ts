@@ -33,7 +33,7 @@ export function guardRetry(
     });
 
   const { keep_dependencies = true, unfinished_only } = request;
-  if (t.reason === "replaced" && unfinished_only !== false)
+  if (t.state === "cancelled" && (t.reason === "replaced" || isOutdated) && unfinished_only !== false)
     throw refuse("wrong_state", "a newer task has replaced it, so it was not run again", "unfinished_only");
   if ((t.state === "completed" && unfinished_only !== false) || (t.state === "cancelled" && unfinished_only))
     throw refuse("wrong_state", "it has already finished, so it was not run again", "unfinished_only");

@@ -37,7 +37,8 @@ export class UniqueKeys {
     if (!given.unique_key) return;
     const series = getOrAdd(this.#series, nameOf(given) + given.kind, () => []);
     if (given.unique_mode === "replace" || given.unique_mode === "debounce")
-      for (const earlier of series.splice(0)) if (!hasSteps(earlier)) this.#outdated.add(earlier);
+      for (const earlier of series.splice(0))
+        if (earlier.state !== "cancelled" && !hasSteps(earlier)) this.#outdated.add(earlier);
     this.#outdated.delete(t);
     series.push(t);
   }
