@@ -152,9 +152,9 @@ func (m *model) audited(c *task.Audited) task.Result {
 		q, repeatable := c.Command.(*task.Request)
 		repeated := repeatable && m.recorded(q) != nil
 		so := m.isNoOp(task.Inner(c.Command))
-		m.auditing = true
+		m.action = &c.Note
 		result = m.execute(c.Command)
-		m.auditing = false
+		m.action = nil
 		if repeated || result.Code == task.ResolveAgain {
 			return result
 		}

@@ -55,7 +55,7 @@ func (m *model) closeSession(id uint64) task.Result {
 	if m.session(id) == nil { // a retried request
 		return task.Result{}
 	}
-	if m.auditing {
+	if m.action != nil {
 		m.loseSession(id, true)
 	}
 	m.forgetSticky(id)

@@ -73,6 +73,9 @@ func (m *model) putSchedule(c *task.PutSchedule) task.Result {
 	if policy.MaxRuns != 0 && s.Runs >= policy.MaxRuns {
 		m.endSchedule(s, task.EndedByRuns)
 	}
+	if c.Paused && !s.Paused {
+		s.DeclaredPause = c.Declared != "" && c.Declared != s.Declared
+	}
 	s.Declared = c.Declared
 	s.Revision++
 	s.trimLedger()
@@ -208,9 +211,12 @@ func (m *model) setSchedulePaused(c *task.SetSchedulePaused) task.Result {
 	case c.Revision != 0 && c.Revision != s.Revision:
 		return task.Result{Code: task.ResolveAgain}
 	case s.Paused == c.Paused && (s.Paused || s.Ended == task.NotEnded):
+		if m.action != nil && m.action.Reason != "" {
+			s.DeclaredPause = false
+		}
 		return task.Result{}
 	}
-	s.Paused = c.Paused
+	s.Paused, s.DeclaredPause = c.Paused, false
 	if s.Paused {
 		if !m.holdDelayedTicks(s) {
 			m.resolveDueTick(s, 0)

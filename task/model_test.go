@@ -79,7 +79,7 @@ type model struct {
 	leaving    []*modelTask     // tasks that count as ended while a graph is validated
 	documents  []*task.Document // in order of creation
 	audits     []task.AuditRecord
-	auditing   bool               // the current command is audited
+	action     *task.AuditNote    // of the current command, if it is audited
 	lost       []task.LostSession // latest first
 	nextExpiry task.Time          // when expired dead letters are next deleted, or 0
 }
@@ -98,7 +98,6 @@ type modelTask struct {
 
 	order modelOrder
 
-	outdated       bool         // a later task has taken its unique key with a newer payload
 	seriesFailures int          // of the predecessors that gave way to it
 	copied         *task.Inputs // what its original received, if it is a copy
 

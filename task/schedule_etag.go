@@ -25,6 +25,14 @@ func (s *schedule) etag() ETag {
 	return ETagOf(b)
 }
 
+// dropDeclaredPause records that someone has ended a file's pause, or has taken it over.
+func (s *schedule) dropDeclaredPause(m *Machine) {
+	if s.declaredPause {
+		s.declaredPause = false
+		s.touchDefinition(m)
+	}
+}
+
 // storedPolicy returns the policy that the command stores.
 func (c *PutSchedule) storedPolicy() SchedulePolicy {
 	policy := c.Policy

@@ -78,23 +78,36 @@ var ledgerRecords = recordKind{
 }
 
 // definitionTail has the optional fields of a schedule's definition.
-type definitionTail struct{ declared Declaration }
+type definitionTail struct {
+	declared      Declaration
+	declaredPause bool
+}
 
 // Tags of the optional fields of a schedule's definition.
-const tagScheduleDeclared = 1
+const (
+	tagScheduleDeclared      = iota + 1
+	tagScheduleDeclaredPause // has no value
+)
 
 // appendTags implements tailed.
 func (t *definitionTail) appendTags(b []byte) []byte {
-	return t.declared.appendTag(b, tagScheduleDeclared)
+	b = t.declared.appendTag(b, tagScheduleDeclared)
+	if t.declaredPause {
+		b = append(b, tagScheduleDeclaredPause)
+	}
+	return b
 }
 
 // readTag implements tailed.
 func (t *definitionTail) readTag(tag byte, r *reader) {
-	if tag != tagScheduleDeclared {
+	switch tag {
+	case tagScheduleDeclared:
+		t.declared = r.declaration()
+	case tagScheduleDeclaredPause:
+		t.declaredPause = true
+	default:
 		r.Fail()
-		return
 	}
-	t.declared = r.declaration()
 }
 
 // taggedScheduleRecord is the version of a schedule's definition or state that has a tail. The tail
@@ -129,7 +142,7 @@ func readVersionAndTail(r *reader, t tailed) error {
 // appendDefinition encodes the fields that PutSchedule sets.
 func (s *schedule) appendDefinition(b []byte) []byte {
 	isGroup := s.groupSize > 0
-	b = appendVersionAndTail(b, &definitionTail{declared: s.declared})
+	b = appendVersionAndTail(b, &definitionTail{declared: s.declared, declaredPause: s.declaredPause})
 	b = wire.AppendBytes(b, s.name)
 	b = wire.AppendUint(b, s.revision)
 	b = appendTerms(b, &s.spec, &s.policy, isGroup)
@@ -331,7 +344,7 @@ func (t *scheduleTable) loadDefinition(m *Machine, id ID, value []byte) error {
 	}
 
 	// The schedule outlives value, so it needs copies of its strings and template.
-	loaded := &schedule{id: id, declared: tail.declared}
+	loaded := &schedule{id: id, declared: tail.declared, declaredPause: tail.declaredPause}
 	loaded.name = strings.Clone(r.Text())
 	loaded.revision = r.Uint()
 	isGroup := readTerms(&r, &loaded.spec, &loaded.policy)

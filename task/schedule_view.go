@@ -23,6 +23,8 @@ type Schedule struct {
 	Template NewTask
 	Group    *TaskGroup // replaces Template if it is not nil
 	Declared Declaration
+	// DeclaredPause means that the schedule is paused by its cluster file, and by nobody else.
+	DeclaredPause bool
 
 	Paused bool
 	Next   Time // nominal time of the next tick, or 0
@@ -66,25 +68,26 @@ type DueSchedule struct {
 // is safe, because templates are replaced and never modified.
 func (v View) scheduleView(stored *schedule) Schedule {
 	view := Schedule{
-		ID:          stored.id,
-		Name:        stored.name,
-		Revision:    stored.revision,
-		Spec:        stored.spec,
-		Policy:      stored.policy,
-		Declared:    stored.declared,
-		Paused:      stored.paused,
-		Next:        stored.next,
-		Due:         stored.due,
-		Queued:      stored.queued.nominal,
-		Live:        slices.Clone(stored.live),
-		LiveGroups:  v.groupKindsOf(stored.live),
-		Runs:        stored.progress.runs,
-		Failures:    stored.progress.failures,
-		Ended:       stored.progress.ended,
-		CreatedAt:   stored.created,
-		UpdatedAt:   stored.updated,
-		LedgerFirst: stored.ledger.next,
-		LedgerNext:  stored.ledger.next,
+		ID:            stored.id,
+		Name:          stored.name,
+		Revision:      stored.revision,
+		Spec:          stored.spec,
+		Policy:        stored.policy,
+		Declared:      stored.declared,
+		DeclaredPause: stored.declaredPause,
+		Paused:        stored.paused,
+		Next:          stored.next,
+		Due:           stored.due,
+		Queued:        stored.queued.nominal,
+		Live:          slices.Clone(stored.live),
+		LiveGroups:    v.groupKindsOf(stored.live),
+		Runs:          stored.progress.runs,
+		Failures:      stored.progress.failures,
+		Ended:         stored.progress.ended,
+		CreatedAt:     stored.created,
+		UpdatedAt:     stored.updated,
+		LedgerFirst:   stored.ledger.next,
+		LedgerNext:    stored.ledger.next,
 	}
 	if len(stored.ledger.blocks) > 0 {
 		view.LedgerFirst = stored.ledger.blocks[0].first

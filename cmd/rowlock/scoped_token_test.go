@@ -57,6 +57,32 @@ func TestCommandsWithScopedTokens(t *testing.T) {
 	as("operator", "schedule apply -f schedules.json", cli.ExitDone)
 }
 
+// TestApplyWithoutTheAdminRole checks that an operator's plan is honest about the alerts and quotas that it cannot prune.
+func TestApplyWithoutTheAdminRole(t *testing.T) {
+	enterCredentialsDir(t)
+	server := started(t, "dev", "--credentials-dir", ".")
+	defer server.stop()
+	as := func(token, command string) (code int, stdout, stderr string) {
+		return run(t, server.API, append(strings.Fields(command), "--tls-ca", "ca.crt", "--token-file", token)...)
+	}
+	as("token", "token create ci --role operator --out operator")
+	write(t, "shop.yaml", "owner: shop\nqueues: [{name: mail, max_running: 1}]\nquotas: [{pattern: mail, memory_bytes: 256MiB}]\n")
+	if code, _, stderr := as("token", "apply -f shop.yaml"); code != cli.ExitDone {
+		t.Fatalf("exit code %d: %s", code, stderr)
+	}
+
+	write(t, "shop.yaml", "owner: shop\nqueues: [{name: mail, max_running: 2}]\n")
+	if _, _, stderr := as("operator", "apply -f shop.yaml --dry-run"); !strings.Contains(stderr, "alerts were neither checked nor pruned") {
+		t.Errorf("the dry run does not mention the alerts: %s", stderr)
+	}
+	if code, _, stderr := as("operator", "apply -f shop.yaml --prune --yes"); code != cli.ExitRefused {
+		t.Errorf("pruning a quota: exit code %d: %s", code, stderr)
+	}
+	if _, stdout, _ := as("token", "export shop"); !strings.Contains(stdout, `"max_running": 1`) {
+		t.Errorf("the refused apply has changed the queue:\n%s", stdout)
+	}
+}
+
 // TestWatchOutlivesItsToken checks that a watch continues while its token file contains a valid token, and no longer.
 func TestWatchOutlivesItsToken(t *testing.T) {
 	enterCredentialsDir(t)

@@ -40,6 +40,8 @@ type merger struct {
 	cluster  values            // what is stored
 	declared map[string]string // the digests of the fields when the file was last applied
 	force    bool              // the file also wins over changes made by hand
+
+	ownsPause bool // the schedule is paused by its file, and by nobody else
 }
 
 // merged is the decision on an object.
@@ -67,12 +69,14 @@ func (m merger) verdict(name string) Verdict {
 	fileChanged := digest(m.file[name]) != m.declared[name]
 	clusterChanged := digest(m.cluster[name]) != m.declared[name]
 	isStated := slices.Contains(m.stated, name)
-	undoesPause := name == fieldPaused && m.file[name] == ""
+	undoesPause := name == fieldPaused && m.file[name] == "" && !m.ownsPause
 
 	switch {
-	case !isStated && (clusterChanged || outlivesFile(name)):
+	case undoesPause && isStated:
+		return Drift
+	case !isStated && (clusterChanged || undoesPause || outlivesFile(name)):
 		return Unstated
-	case !clusterChanged, m.force && !undoesPause:
+	case !clusterChanged, m.force:
 		return Change
 	case fileChanged:
 		return Conflict

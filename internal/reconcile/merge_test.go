@@ -50,10 +50,13 @@ func TestMerge(t *testing.T) {
 		{"a removed URL", "url", "a", omitted, "a", Unstated, Unstated},
 		{"the file's own pause", "paused", "true", "", "true", Change, Change},
 		{"someone else's pause", "paused", "", "", "true", Drift, Drift},
+		{"someone else's pause, which the file has stated", "paused", "true", "", "true", Drift, Drift},
+		{"someone else's pause, which the file has dropped", "paused", "true", omitted, "true", Unstated, Unstated},
 		{"someone has resumed it", "paused", "true", "true", "", Drift, Change},
 	} {
 		for force, want := range map[bool]Verdict{false: c.verdict, true: c.forced} {
 			m := mergerOf(c.name, c.declared, c.file, c.cluster, force)
+			m.ownsPause = c.about == "the file's own pause"
 			wantValue := c.cluster
 			if want == Change {
 				wantValue = m.file[c.name]

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/clusterfile"
@@ -28,6 +29,8 @@ type Plan struct {
 	// Steps has one step for each entry, in the order of the files, and then those for the objects that
 	// are no longer declared.
 	Steps []*Step
+	// AlertsUnread means that the caller may not list alerts, so the plan can neither prune nor report any.
+	AlertsUnread bool
 
 	cluster *Cluster
 	options Options
@@ -107,7 +110,8 @@ func (p *Plan) readOwned(ctx context.Context, kind clusterfile.Kind) error {
 	for _, owner := range p.owners {
 		owned, err := p.cluster.resources[kind].list(ctx, owner)
 		if errors.Is(err, client.ErrDenied) && kind == clusterfile.KindAlert && len(declaring) == 0 {
-			return nil // only an admin can have declared any
+			p.AlertsUnread = true // the files need none, so an operator may apply them
+			return nil
 		}
 		if err != nil {
 			return err
@@ -164,7 +168,7 @@ func (p *Plan) planEntries(ctx context.Context) error {
 	err := fanout.Each(ctx, len(p.Steps), func(ctx context.Context, i int) error {
 		step := p.Steps[i]
 		if step.entry == nil {
-			return nil
+			return step.explain(p.checkMayPrune(ctx, step))
 		}
 		err := step.explain(p.planEntry(ctx, step))
 		if errors.Is(err, client.ErrInvalid) || errors.Is(err, client.ErrState) {
@@ -179,6 +183,19 @@ func (p *Plan) planEntries(ctx context.Context) error {
 		return fmt.Errorf("%w (and %s)", refusals[0], render.Count(len(refusals)-1, "more error"))
 	}
 	return cmp.Or(append(refusals, err)...)
+}
+
+// checkMayPrune returns an error if the caller lacks the role to prune a step's object. A deletion has
+// no dry run, but needs the same role as a write.
+func (p *Plan) checkMayPrune(ctx context.Context, step *Step) error {
+	if !step.Prunes() {
+		return nil
+	}
+	same := write{entry: &clusterfile.Entry{Name: step.Name}, stored: step.stored, values: step.stored.values, dryRun: true}
+	if _, err := p.cluster.resources[step.Kind].put(ctx, same); errors.Is(err, client.ErrDenied) {
+		return err
+	}
+	return nil
 }
 
 // planEntry decides a step, and validates what it would write.
@@ -261,11 +278,12 @@ func (p *Plan) checkStored(step *Step) error {
 // decide merges a step's entry with its stored object.
 func (p *Plan) decide(step *Step) error {
 	m := merger{
-		file:     step.file,
-		stated:   step.entry.Stated,
-		cluster:  step.stored.values,
-		declared: step.stored.declared.GetFields(),
-		force:    p.options.Force,
+		file:      step.file,
+		stated:    step.entry.Stated,
+		cluster:   step.stored.values,
+		declared:  step.stored.declared.GetFields(),
+		force:     p.options.Force,
+		ownsPause: step.stored.declared.GetOwnsPause(),
 	}
 	if p.hasOwners() {
 		return step.conclude(m.merge(), step.Owner)
@@ -318,6 +336,9 @@ func (p *Plan) CheckConflicts() error {
 
 func conflictError(step *Step) error {
 	i := slices.IndexFunc(step.Differences, func(d Difference) bool { return d.Verdict == Conflict })
-	return refusef("%s has changed both in the file and in the cluster: make them agree, or pass --force",
-		step.Differences[i].Field)
+	field, _, _ := strings.Cut(step.Differences[i].Field, ".") // it is compared as a whole
+	if step.stored.declared == nil {
+		return refusef("it has no owner, and its %s differs from the file's: make them agree, or pass --force", field)
+	}
+	return refusef("%s has changed both in the file and in the cluster: make them agree, or pass --force", field)
 }

@@ -142,6 +142,9 @@ func (s schedules) putAndResume(ctx context.Context, w write) (*object, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !result.declared.GetOwnsPause() { // someone has paused it since it was read
+		return nil, client.ErrChanged
+	}
 
 	resume := &rowlockv1.ResumeScheduleRequest{Name: w.entry.Name, RequestId: rand.Text()}
 	if _, err := s.api.ResumeSchedule(ctx, resume); err != nil {

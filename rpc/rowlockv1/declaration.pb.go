@@ -28,7 +28,9 @@ type Declaration struct {
 	// The file's owner. Up to 200 letters, digits and the characters ._:/-
 	Owner string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
 	// A digest of each field that the file stated, unless it had its default. Omitted if the caller may not read the object's payloads.
-	Fields        map[string]string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Fields map[string]string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Present if the file has paused this schedule, and nobody has resumed or paused it since. A request ignores it.
+	OwnsPause     *bool `protobuf:"varint,3,opt,name=owns_pause,json=ownsPause,proto3,oneof" json:"owns_pause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -77,18 +79,28 @@ func (x *Declaration) GetFields() map[string]string {
 	return nil
 }
 
+func (x *Declaration) GetOwnsPause() bool {
+	if x != nil && x.OwnsPause != nil {
+		return *x.OwnsPause
+	}
+	return false
+}
+
 var File_rpc_rowlockv1_declaration_proto protoreflect.FileDescriptor
 
 const file_rpc_rowlockv1_declaration_proto_rawDesc = "" +
 	"\n" +
 	"\x1frpc/rowlockv1/declaration.proto\x12\n" +
-	"rowlock.v1\"\x9b\x01\n" +
+	"rowlock.v1\"\xce\x01\n" +
 	"\vDeclaration\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12;\n" +
-	"\x06fields\x18\x02 \x03(\v2#.rowlock.v1.Declaration.FieldsEntryR\x06fields\x1a9\n" +
+	"\x06fields\x18\x02 \x03(\v2#.rowlock.v1.Declaration.FieldsEntryR\x06fields\x12\"\n" +
+	"\n" +
+	"owns_pause\x18\x03 \x01(\bH\x00R\townsPause\x88\x01\x01\x1a9\n" +
 	"\vFieldsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
+	"\v_owns_pauseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
 
 var (
 	file_rpc_rowlockv1_declaration_proto_rawDescOnce sync.Once
@@ -121,6 +133,7 @@ func file_rpc_rowlockv1_declaration_proto_init() {
 	if File_rpc_rowlockv1_declaration_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_declaration_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -117,6 +117,9 @@ func (a *applier) apply(ctx context.Context, cluster *reconcile.Cluster, files [
 	if err := printPlan(a.p, a.out, plan); err != nil {
 		return err
 	}
+	if plan.AlertsUnread && (a.options.Prune || a.dryRun) {
+		fmt.Fprintln(a.p.Stderr, "Warning: alerts were neither checked nor pruned, because they require the admin role.")
+	}
 	if err := plan.CheckConflicts(); err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
@@ -136,7 +139,8 @@ func (a *applier) apply(ctx context.Context, cluster *reconcile.Cluster, files [
 	}
 	done := summary(plan)
 	if err := plan.Apply(ctx); err != nil {
-		return fmt.Errorf("%w; apply the file again to continue", err)
+		fmt.Fprintln(a.p.Stderr, "Only some of the changes may have been applied. Fix any error, and apply the file again to continue.")
+		return err
 	}
 	fmt.Fprintf(a.p.Stderr, "Applied: %s.\n", done)
 	return nil

@@ -59,7 +59,11 @@ func differenceLine(object string, d reconcile.Difference) string {
 	case reconcile.Drift:
 		return "! " + values("%s, file %s", cluster, file) + "  (changed outside the file; kept)"
 	case reconcile.Conflict:
-		return "x " + values("%s, file %s", cluster, file) + "  (changed in the file and outside it)"
+		what := "changed"
+		if whole, _, isPart := strings.Cut(d.Field, "."); isPart {
+			what = whole + " has changed"
+		}
+		return "x " + values("%s, file %s", cluster, file) + "  (" + what + " in the file and outside it)"
 	default:
 		return ". " + values("%s", cluster) + "  (not in the file; kept)"
 	}

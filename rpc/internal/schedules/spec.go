@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	"github.com/rowlock/rowlock/internal/base/protocol"
+	"github.com/rowlock/rowlock/internal/base/zoneinfo"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -288,6 +288,9 @@ func viewDefinition(s *task.Schedule, whole bool) *pb.Schedule {
 		declared = task.Declaration(declared.Owner())
 	}
 	out.Declared = message.ViewDeclaration(declared)
+	if out.Declared != nil && s.DeclaredPause {
+		out.Declared.OwnsPause = new(true)
+	}
 
 	isShortCommand := s.Group == nil && s.Template.Kind == "command" && len(s.Template.Payload) <= maxListedCommand
 	viewTemplates(out, s, whole || isShortCommand)
