@@ -406,7 +406,7 @@ class Fields(unittest.TestCase):
         want = {
             "GET /v1/queues/x/keys": "limit cursor",
             "GET /v1/schedules": "limit cursor unhealthy paused",
-            "PUT /v1/schedules/x": "schedule",
+            "PUT /v1/schedules/x": "declared etag schedule",
             "GET /v1/tasks": "limit cursor omit_payload older_than_seconds worker_id where",
             "POST /v1/tasks": "acked_below digest producer_id request_ids sequence",
             "GET /v1/tasks:get": "id",
