@@ -27,10 +27,10 @@ func Guarded(dependencyFailed, keyHeld, outdated uint64) []Skipped {
 		{
 			Tasks:   keyHeld,
 			Label:   "key held",
-			Remedy:  "retry them again once their unique keys are free",
-			Whose:   "unique key another task holds",
+			Remedy:  "delete those that are duplicates, and retry the others once their keys are free",
+			Whose:   "unique key another task holds or takes first",
 			Because: "another task holds the unique key",
-			Advice:  "Only one task with a unique key runs at a time, so retry again once the key's holder has ended.",
+			Advice:  "If the key's holder does the same work, delete the skipped task. Otherwise, retry again once the holder has ended.",
 		},
 		{
 			Tasks:   outdated,

@@ -19,13 +19,13 @@ func KeyRefusalText(refusal task.KeyRefusal) string {
 	case refusal.Holder == 0:
 		return "another task held its unique key: retry it again"
 	case refusal.HolderEnded:
-		return fmt.Sprintf("the unique window of task %s holds its key until %s: retry it again after that",
+		return fmt.Sprintf("the unique window of task %s holds its key until %s: unless it is a duplicate, retry it again after that",
 			refusal.Holder, timeText(refusal.Until))
 	case refusal.Until != 0:
-		return fmt.Sprintf("task %s holds its unique key: retry it again after that task has ended, and not before %s",
+		return fmt.Sprintf("task %s holds its unique key: unless it is a duplicate, retry it again after that task has ended, and not before %s",
 			refusal.Holder, timeText(refusal.Until))
 	}
-	return fmt.Sprintf("task %s holds its unique key: retry it again after that task has ended", refusal.Holder)
+	return fmt.Sprintf("task %s holds its unique key: unless it is a duplicate, retry it again after that task has ended", refusal.Holder)
 }
 
 // describeKeyRefusal continues the explanation of a dead letter that has lost its unique key.

@@ -563,7 +563,7 @@ func (x *scheduleExam) judgeWithoutProblem() *finding {
 	case noRunEnded && x.oldest.open:
 		return findingOf(verdictNew, x.oldest.exampleTask(), "The first run has not ended yet")
 	case noRunEnded:
-		return findingOf(verdictNew, 0, "The schedule has not run yet")
+		return findingOf(verdictNew, 0, "No tick or trigger has created a run yet")
 	case last.Superseded:
 		return findingOf(verdictUnknown, 0, "The run of %s was cancelled by the overlap policy",
 			timeText(last.Nominal))

@@ -44,7 +44,7 @@ export const SkippedByGuard = ({ of }: { of: Guarded | undefined }) => (
       dependency first, or run a task from its own page.
     </Skipped>
     <Skipped tasks={num(of?.key_held)}>
-      only one task with a unique key runs at a time. Retry again once the holder of the key has ended.
+      only one task with a unique key runs at a time. Delete the duplicates, and retry the others once the holder of the key has ended.
     </Skipped>
     <Skipped tasks={num(of?.outdated)}>a later task with the same unique key has a newer payload.</Skipped>
   </>
