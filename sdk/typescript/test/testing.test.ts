@@ -214,9 +214,11 @@ describe("the fields of the API", () => {
     }
     // A new field is refused, and so fails this test: model it, or add it here.
     assert.deepEqual(refused, {
+      "PUT /queues/x": "declared dry_run etag",
       "GET /queues/x/keys": "limit cursor",
-      "GET /schedules": "limit cursor unhealthy paused",
-      "PUT /schedules/x": "schedule",
+      "GET /schedules": "limit cursor unhealthy paused owner definitions",
+      "DELETE /schedules/x": "etag",
+      "PUT /schedules/x": "declared etag schedule",
       "POST /schedules/x:pause": "reason",
       "GET /tasks": "limit cursor older_than_seconds worker_id where",
       "GET /tasks:get": "id",
