@@ -135,7 +135,7 @@ func TestErrorsNameTheirLine(t *testing.T) {
 
 		queue + "- name: q\n":                                  "line 4: queue q is also declared in shop.yaml: line 3",
 		queue + "  name: r\n":                                  "line 4: name is already set on line 3",
-		queue + "  max_runing: 1\n":                            `line 4: queue q: unknown field "max_runing": use max_running`,
+		queue + "  max_runnig: 1\n":                            `line 4: queue q: unknown field "max_runnig": use max_running`,
 		queue + "  retention: 1d\n":                            "use retention_seconds",
 		queue + "  max_running: many\n":                        "line 4: queue q: max_running",
 		queue + "  max_running: 010\n":                         "line 4: 010 is ambiguous",
