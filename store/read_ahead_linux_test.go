@@ -153,7 +153,7 @@ func TestReadsThatNeedLittleReadLittle(t *testing.T) {
 		t.Errorf("a pass over the records read %d of %d pages", pages, queuePages)
 	}
 
-	// The thread's reads also include file system metadata, so this exact comparison counts the file's own pages.
+	// The thread's reads also include file system metadata, so this comparison counts the file's own pages.
 	waits, _ := coldCost(t, dir, func(_ *Store, v *View) {
 		before := cachedPages(t, v)
 		if _, ok, err := v.Finished(coldTasks / 2); !ok || err != nil {
@@ -161,7 +161,8 @@ func TestReadsThatNeedLittleReadLittle(t *testing.T) {
 		}
 		pages = cachedPages(t, v) - before
 	})
-	if pages > waits {
+	// A busy machine can count a fault or two less than there were. Reading ahead adds far more pages.
+	if pages > waits+2 {
 		t.Errorf("a lookup by ID read %d pages, but used only %d", pages, waits)
 	}
 
