@@ -363,8 +363,8 @@ func TestRewindTimeOnAnyState(t *testing.T) {
 		for _, jump := range []task.Duration{by, 0} {
 			for range rapid.IntRange(0, 25).Draw(t, "entries") {
 				g.entry(t)
-				g.check(t)
 			}
+			g.check(t) // TestModel checks after every entry
 			g.leap(jump)
 		}
 		g.apply(t, terms[0], &task.RaiseFeatureLevel{Level: rapid.Uint32Range(task.LevelRewindTime, task.SupportedLevel).Draw(t, "level")})

@@ -58,6 +58,7 @@ type interference struct {
 	generator
 	billing, viewer string // tokens; the second also has the viewer role on the mail team's queues
 	before, planted string // the states of the mail and billing teams after planting
+	checked         uint64 // the last entry that had been applied when the mail team's state was compared
 	requests        int
 }
 
@@ -180,7 +181,11 @@ func (x *interference) send(via transport, token string, req proto.Message) (cod
 
 func (x *interference) check(request, token string, code codes.Code, text string) {
 	x.requests++
-	switch after := x.state("mail.*", x.foreign); {
+	after := x.before
+	if applied := x.node.Status().AppliedIndex; applied != x.checked { // only an entry changes the state
+		after, x.checked = x.state("mail.*", x.foreign), applied
+	}
+	switch {
 	case after != x.before:
 		i := 0
 		for after[i] == x.before[i] {

@@ -75,9 +75,10 @@ func TestSiftedEqualityAgreesWithCEL(t *testing.T) {
 		finish(40)
 
 		cancelled := []pb.Task_State{pb.Task_cancelled}
-		list := func(where string, newest bool) []string {
-			return m.ListAll(&pb.ListTasksRequest{States: cancelled, Where: where, NewestFirst: newest, Limit: uint32(2 + random.IntN(20))})
+		inPagesOf := func(limit int, where string, newest bool) []string {
+			return m.ListAll(&pb.ListTasksRequest{States: cancelled, Where: where, NewestFirst: newest, Limit: uint32(limit)})
 		}
+		list := func(where string, newest bool) []string { return inPagesOf(1000, where, newest) }
 		count := func(where string) [2]uint64 {
 			selection := &pb.Selection{Where: where, States: cancelled}
 			out, err := m.Operations().CountOperation(m.Ctx(), &pb.CountOperationRequest{Action: pb.Operation_delete, Selection: selection})
@@ -95,7 +96,7 @@ func TestSiftedEqualityAgreesWithCEL(t *testing.T) {
 				plain := "[1].all(x, " + where + ")"
 				newest := random.IntN(2) == 0
 				want := list(plain, newest)
-				if got := list(where, newest); !slices.Equal(got, want) {
+				if got := inPagesOf(2+random.IntN(20), where, newest); !slices.Equal(got, want) {
 					t.Errorf("%s, newest first %t: got %v, want %v", where, newest, got, want)
 				}
 				if got, want := count(where), count(plain); got != want {
