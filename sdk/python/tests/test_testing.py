@@ -405,7 +405,8 @@ class Fields(unittest.TestCase):
         # A new field is refused, and so fails this test: model it, or add it here.
         want = {
             "GET /v1/queues/x/keys": "limit cursor",
-            "GET /v1/schedules": "limit cursor unhealthy paused",
+            "GET /v1/schedules": "limit cursor unhealthy paused owner definitions",
+            "DELETE /v1/schedules/x": "etag",
             "PUT /v1/schedules/x": "declared etag schedule",
             "GET /v1/tasks": "limit cursor omit_payload older_than_seconds worker_id where",
             "POST /v1/tasks": "acked_below digest producer_id request_ids sequence",
