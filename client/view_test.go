@@ -47,13 +47,13 @@ func TestNoFieldIsLost(t *testing.T) {
 		"the caller chose the task": "OutputChunk.task_id OutputChunk.queue",
 		"pieces arrive in order":    "OutputChunk.sequence",
 	})
-	apifields.Check(t, convert[QueueInfo, pb.Queue], omitted{"only 'rowlock apply' reads digests": "Declaration.fields"})
+	apifields.Check(t, convert[QueueInfo, pb.Queue], omitted{"only 'rowlock apply' reads them": "Declaration.fields Declaration.owns_pause"})
 	apifields.Check(t, convert[Quota, pb.Quota], omitted{
 		"Quota must stay comparable": "Quota.reached Quota.refusing Quota.memory_parts Quota.payload_parts",
 		"it qualifies refusing":      "Quota.steps_take_turns",
 		"ManagedBy is its owner":     "Quota.declared",
 	})
-	apifields.Check(t, convert[ScheduleInfo, pb.Schedule], omitted{"only 'rowlock apply' reads digests": "Declaration.fields"})
+	apifields.Check(t, convert[ScheduleInfo, pb.Schedule], omitted{"only 'rowlock apply' reads them": "Declaration.fields Declaration.owns_pause"})
 	apifields.Check(t, convert[ScheduleTick, pb.ScheduleTick], omitted{"the message says it": "ScheduleTick.replaced_run"})
 	apifields.Check(t, convert[SignalReceipt, pb.SignalTaskResponse], omitted{"the client hides its retries": "SignalTaskResponse.replayed"})
 	apifields.Check(t, convert[Status, pb.GetStatusResponse], omitted{
