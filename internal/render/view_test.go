@@ -26,8 +26,8 @@ func checkJSON[M proto.Message, V any](t *testing.T, convert func(M) V, omitted 
 func TestNoFieldIsLost(t *testing.T) {
 	type omitted = apifields.Omitted
 	checkJSON(t, NewTask, omitted{"only a lease has them": "Journal.version Journal.unchanged", "only a request sets it": "Dependency.ref"})
-	const onlyApply = "only 'rowlock apply' reads digests"
-	checkJSON(t, NewAlert, omitted{onlyApply: "Declaration.fields Alert.url_digest"})
+	const onlyApply = "only 'rowlock apply' reads them"
+	checkJSON(t, NewAlert, omitted{onlyApply: "Declaration.fields Declaration.owns_pause Alert.url_digest"})
 	checkJSON(t, NewBatch, omitted{"the error is a released string": "Status.code Status.reason"})
 	checkJSON(t, NewCaller, nil)
 	checkJSON(t, NewCluster, omitted{
@@ -36,12 +36,12 @@ func TestNoFieldIsLost(t *testing.T) {
 	})
 	checkJSON(t, NewExplanation, omitted{"'task get' shows it": "ExplainTaskResponse.task"})
 	checkJSON(t, NewFairKey, nil)
-	checkJSON(t, NewQueue, omitted{onlyApply: "Declaration.fields"})
+	checkJSON(t, NewQueue, omitted{onlyApply: "Declaration.fields Declaration.owns_pause"})
 	checkJSON(t, NewQuota, omitted{"managed_by is its owner": "Quota.declared"})
 	checkJSON(t, NewSchedule, omitted{
 		"the servers do not set them in a schedule": `NewTask.payload_json NewTask.run_at NewTask.depends_on NewTask.batch_id
 			NewTask.added_by Dependency.task_id`,
-		onlyApply: "Declaration.fields",
+		onlyApply: "Declaration.fields Declaration.owns_pause",
 	})
 	checkJSON(t, NewToken, nil)
 	checkJSON(t, NewWorker, omitted{
