@@ -18,8 +18,8 @@ var (
 	// summarized matches the fields that the table conveys through others: the live IDs, the declared deadline, and the health's
 	// reason and summary of runs. The etag is only for programs.
 	summarized = regexp.MustCompile(`^\.(etag$|live_tasks$|effective_deadline_seconds$|health\.)`)
-	// digests is the field that only `rowlock apply` can interpret.
-	digests = ".declared.fields"
+	// forApply matches the fields that only `rowlock apply` can interpret.
+	forApply = regexp.MustCompile(`^\.declared\.(fields|owns_pause)$`)
 	// overriding matches the fields that replace others in the output.
 	overriding = regexp.MustCompile(`\.(delays_seconds|catch_up_ticks|paused|next_times)$`)
 )
@@ -29,7 +29,7 @@ func fillFields(m protoreflect.Message, path string, toggles map[string]func()) 
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
 		switch path := path + "." + string(f.Name()); {
-		case neverSet.MatchString(path), path == digests:
+		case neverSet.MatchString(path), forApply.MatchString(path):
 		case overriding.MatchString(path):
 			toggles[path] = func() { toggleField(m, f) }
 		case f.Message() == nil || f.IsMap():
