@@ -38,7 +38,7 @@ var visibleText = map[protoreflect.Name]string{
 	"FailureHandler":              "kind queue",
 	"FairKey":                     "key",
 	"GetBackupHealthResponse":     "verdict reason",
-	"GetStatusResponse":           "cluster_id node_id role leader_id leader_address version degraded suspended_why http_address",
+	"GetStatusResponse":           "cluster_id node_id role leader_id leader_address version degraded suspended_why http_address time_zone_data",
 	"GetTaskResponse":             "position",
 	"Grant":                       "role queues",
 	"Hold":                        "set_by task_id",
