@@ -148,7 +148,8 @@ func (e *Examiner) batchSymptom(queue *task.Queue) (Symptom, uint64) {
 	}
 	warning := capitalized(failures.text()) + example + "." + e.suggestJoinedRetry(&failures.latest)
 	if failures.latest.Dropped > 0 {
-		warning += fmt.Sprintf(" Enqueue the callback yourself if it is still needed, and then run: rowlock batch cancel %s", failures.latest.Batch)
+		warning += " Enqueue the callback yourself if it is still needed, and then run: rowlock batch cancel " +
+			advice.ShellWord(failures.latest.Batch.String())
 	}
 	return Symptom{Since: failures.since, Task: id, Warning: warning}, failures.count
 }
