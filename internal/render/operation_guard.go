@@ -9,7 +9,7 @@ type Skipped struct {
 	Remedy  string // follows their number in that row
 	Whose   string // completes "2 tasks whose"
 	Because string // completes "2 skipped because"
-	Advice  string // a sentence for whoever has started the retry
+	Advice  string // tells the user what to do with these tasks
 }
 
 // Guarded returns the reasons for which a bulk retry skips any tasks, given their numbers.
