@@ -16,13 +16,20 @@ func (v View) ScheduleRuns(name string) (ended []Run, success Run) {
 	return slices.Clone(schedule.runs.ended), schedule.runs.lastSuccess
 }
 
-// OpenRuns returns unfinished runs of the schedules that are not paused: for each schedule, the
-// oldest one and the newest KeptRuns. Only the ID and Group of each run are set.
-func (v View) OpenRuns() (runs []Run) {
-	for _, schedule := range v.m.schedules.sorted {
+// OpenRuns returns a page of the unfinished runs of the schedules that are not paused: for each
+// schedule, the oldest one and the newest KeptRuns. Only the ID and Group of each run are set.
+//
+// The page starts at the name from, and ends once it covers limit schedules or runs. next is where
+// the following page starts, or empty after the last page.
+func (v View) OpenRuns(from string, limit int) (runs []Run, next string) {
+	start, _ := v.m.schedules.search(from)
+	for examined, schedule := range v.m.schedules.sorted[start:] {
+		if examined >= limit || len(runs) >= limit {
+			return runs, schedule.name
+		}
 		runs = schedule.appendOpenRuns(v.m, runs)
 	}
-	return runs
+	return runs, ""
 }
 
 // RunTasks summarizes the live tasks of a run. Each field of the type ID names one task that is in
