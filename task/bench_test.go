@@ -72,6 +72,34 @@ func BenchmarkEnqueue(b *testing.B) {
 	}
 }
 
+// BenchmarkBurst measures the time to make a million tasks pending that come due at once.
+func BenchmarkBurst(b *testing.B) {
+	for _, queues := range []int{1, 1000} {
+		b.Run(fmt.Sprint("queues=", queues), func(b *testing.B) {
+			for b.Loop() {
+				b.StopTimer()
+				m, g := loaded(b, 0)
+				apply(b, m, g, &task.RaiseFeatureLevel{Level: task.SupportedLevel})
+				for n := range 1_000_000 / perEntry {
+					c := enqueueMany().(*task.Enqueue)
+					for i := range c.Tasks {
+						c.Tasks[i].Queue = fmt.Sprint("q", n*perEntry*queues/1_000_000)
+						c.Tasks[i].Delay = second
+					}
+					apply(b, m, g, c)
+				}
+				save(m)
+				g.clock += second
+				b.StartTimer()
+
+				for range 1_000_000/maxTransitions + 1 {
+					apply(b, m, g, &task.Tick{})
+				}
+			}
+		})
+	}
+}
+
 // BenchmarkDelayed measures the time per task to enqueue it with a delay of some minutes, make it pending and cancel it, while 100,000
 // tasks are scheduled.
 func BenchmarkDelayed(b *testing.B) {

@@ -110,43 +110,6 @@ func (c *checker) patterns() {
 	}
 }
 
-// timers checks that each task has the timer that its state requires, and that the heaps of timers
-// and alarms are ordered. A timer is the deadline of a live task. An alarm is any other deadline,
-// such as the time at which a finished workflow is removed.
-func (c *checker) timers() {
-	m := c.m
-	for i := range m.timers.heap.Len() {
-		timer := *m.timers.heap.At(i)
-		rec := m.tasks.At(timer.slot)
-		if m.tasks.extra(rec).timer != uint32(i+1) || m.deadline(rec) != timer.at {
-			c.report("timers", rec.id, "its timer is set to %d, and it is due at %d",
-				timer.at, m.deadline(rec))
-		}
-		parent := (i - 1) / timerArity
-		if i > 0 && m.timers.less(timer, *m.timers.heap.At(parent)) {
-			c.report("timers", rec.id, "its timer is out of order")
-		}
-	}
-
-	withDeadline := int64(0)
-	c.each(func(_ slot, rec *record) {
-		deadline := m.deadline(rec)
-		hasTimer := m.tasks.extra(rec).timer != 0
-		if (deadline != 0) != hasTimer {
-			c.report("timers", rec.id,
-				"it is due at %d, but its timer is missing or unexpected", deadline)
-		}
-		withDeadline += int64(b2i(deadline != 0))
-	})
-	c.expect("timers", 0, "the number of timers", int64(m.timers.heap.Len()), withDeadline)
-
-	for i := range m.alarms {
-		if i > 0 && m.alarms[i].Before(&m.alarms[(i-1)/2]) {
-			c.report("timers", 0, "alarm %d is out of order", i)
-		}
-	}
-}
-
 // blockedChildren checks the index of blocked tasks by parent. A parent is a task that another
 // task, its child, depends on.
 func (c *checker) blockedChildren() {

@@ -7,9 +7,11 @@ func (m *Machine) changeQueue(r *record, q *queue) {
 	from.countBytes(r, r.state, None)
 	m.batches.recheckWaiters(from)
 	m.touchQueue(from)
-	m.tasks.reshape(r, func(s *shape) { s.queue = q.number })
-	q.live[r.state]++
 	s := m.index.Get(r.id)
+	at := m.timers.take(s)
+	m.tasks.reshape(r, func(s *shape) { s.queue = q.number })
+	m.timers.set(s, at)
+	q.live[r.state]++
 	m.updateSummary(s, r, r.state)
 	q.unreached.set(s, from.unreached.since[s])
 	if from != q {

@@ -107,10 +107,7 @@ var recordKinds = [kindEnd]recordKind{
 		busy: func(m *Machine) bool {
 			return len(m.cascades) > 0 || m.journals.hasAbandoned() || m.mayAdmitWaiters()
 		},
-		next: func(m *Machine) (Time, bool) {
-			timer, ok := m.timers.next()
-			return timer.at, ok
-		},
+		next: func(m *Machine) (Time, bool) { return m.timers.next() },
 		footprint: func(m *Machine) Footprint {
 			return Footprint{Tasks: uint64(liveTaskFootprint(m))}
 		},

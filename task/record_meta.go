@@ -20,6 +20,7 @@ const (
 	tagLastMark                   // the latest mark, a time that tells event histories apart
 	tagExpiry                     // the state of deleting dead letters after their retention
 	tagCutsAfter                  // the time after which recorded errors may be shortened
+	tagTimerTurn                  // the queue whose timers have the next turn
 )
 
 // appendMetaTags encodes the optional fields of the meta record.
@@ -64,6 +65,10 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 	if m.cutsAfter != 0 {
 		b = append(b, tagCutsAfter)
 		b = wire.AppendInt(b, m.cutsAfter)
+	}
+	if turn := m.timers.nextTurn; turn != 0 {
+		b = append(b, tagTimerTurn)
+		b = wire.AppendUint(b, uint64(turn))
 	}
 	if m.expiry != (deadLetterExpiry{}) {
 		b = append(b, tagExpiry)
@@ -112,6 +117,8 @@ func (m *Machine) readMetaTags(r *reader) {
 			}
 		case tagCutsAfter:
 			m.cutsAfter = r.Int()
+		case tagTimerTurn:
+			m.timers.nextTurn = r.Uint32()
 		case tagExpiry:
 			m.expiry.read(r)
 		case tagTimeRewind:
