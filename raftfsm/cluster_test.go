@@ -157,7 +157,7 @@ func TestSessionsSurviveLeaderChanges(t *testing.T) {
 func TestInstallSnapshot(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		g := newCluster(t, 1, func(c *Config) {
-			c.Raft.TrailingLogs = minTrailing
+			c.Raft.TrailingBytes = 1
 			c.Checkpoints.Interval = 20 * time.Millisecond
 		})
 		l := g.leader()
@@ -297,7 +297,7 @@ func editLog(t *testing.T, dir string, fn func(log *store.LogStore)) {
 func clusterWithStaleMember(t *testing.T, beyond int) (g *testCluster, m *member) {
 	t.Helper()
 	g = newCluster(t, 3, func(c *Config) {
-		c.Raft.TrailingLogs = minTrailing
+		c.Raft.TrailingBytes = 1
 		c.Checkpoints.Interval = 10 * time.Millisecond
 		c.ChecksumInterval = time.Hour // only the test proposes entries
 	})

@@ -120,8 +120,7 @@ func (c *compactor) end(durable, last uint64) uint64 {
 	if durable <= minTrailing || last <= minTrailing {
 		return 0
 	}
-	keep := max(last-min(last, c.config.TrailingLogs), c.log.KeepFrom(c.config.TrailingBytes))
-	end := min(keep, durable-minTrailing)
+	end := min(c.log.KeepFrom(c.config.TrailingBytes), durable-minTrailing)
 	if lowest, ok := c.pinned(); ok && c.log.Bytes() < pinBytes {
 		end = min(end, lowest-min(lowest, minTrailing))
 	}

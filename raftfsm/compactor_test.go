@@ -13,7 +13,7 @@ import (
 
 // compactEagerly configures a member to compact its log as early as possible.
 func compactEagerly(c *Config) {
-	c.Raft.TrailingLogs, c.Raft.TrailingBytes = minTrailing, 1
+	c.Raft.TrailingBytes = 1
 	c.Checkpoints.Interval = 5 * time.Millisecond
 }
 
@@ -34,6 +34,37 @@ func firstIndex(t *testing.T, n *Node) uint64 {
 		t.Fatal(err)
 	}
 	return first
+}
+
+// TestShortAbsenceNeedsNoSnapshot checks that the size of the entries that a member has missed decides whether it needs a snapshot, and
+// not their number.
+func TestShortAbsenceNeedsNoSnapshot(t *testing.T) {
+	for name, c := range map[string]struct {
+		entries, payload int
+		snapshots        float64
+	}{
+		"many small entries": {entries: 2400, payload: 4, snapshots: 0},
+		"a few large ones":   {entries: 200, payload: 8 << 10, snapshots: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			keepOneMiB := func(c *Config) { c.Raft.TrailingBytes = 1 << 20 }
+			simulateCluster(t, 3, keepOneMiB, func(t *testing.T, g *testCluster) {
+				g.converge()
+				follower := g.follower()
+				follower.close(t)
+				for range c.entries {
+					propose(t, g.leader().Node, enqueue("q", c.payload))
+				}
+				pass(15 * time.Second) // for a checkpoint, after which the leader compacts its log
+
+				returned := g.restart(follower)
+				g.converge()
+				if got := counterValue(returned.metrics.installs); got != c.snapshots {
+					t.Errorf("the member installed %v snapshots, want %v", got, c.snapshots)
+				}
+			})
+		})
+	}
 }
 
 // TestCompactionWaitsForArchive checks that entries are kept until they are archived, and are compacted afterward.

@@ -31,7 +31,6 @@ func TestConfigDefaultsAndValidation(t *testing.T) {
 		"in flight":      func(c *Config) { c.Proposals.InFlight = 9 },
 		"pending":        func(c *Config) { c.Proposals.PendingBytes = 1 },
 		"ascend":         func(c *Config) { c.Raft.LeaderLeaseTimeout = time.Hour },
-		"trailing":       func(c *Config) { c.Raft.TrailingLogs = 1 },
 	} {
 		c := good
 		change(&c)

@@ -32,7 +32,7 @@ func workUntilKilled(dir string) error {
 	c := Config{
 		DataDir: dir, NodeID: "n1", Bootstrap: true, Logger: slog.New(slog.DiscardHandler), MinFree: 1,
 		Checkpoints: CheckpointConfig{Interval: 15 * time.Millisecond, PayloadBudget: 1000},
-		Raft:        RaftConfig{TrailingLogs: minTrailing, HungDisk: time.Minute},
+		Raft:        RaftConfig{TrailingBytes: 1, HungDisk: time.Minute},
 	}
 	if err := archiveUntilKilled(&c); err != nil {
 		return err

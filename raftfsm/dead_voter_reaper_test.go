@@ -38,7 +38,7 @@ func TestReplacedVoterIsRemoved(t *testing.T) {
 // TestStandbyOfIdleClusterIsPromoted checks that a standby becomes a voter even if it receives a snapshot and no entries after it.
 func TestStandbyOfIdleClusterIsPromoted(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		short := func(c *Config) { c.Raft.TrailingLogs = minTrailing }
+		short := func(c *Config) { c.Raft.TrailingBytes = 1 }
 		g := newCluster(t, 1, short)
 		for range 4 * minCompaction {
 			g.mustApply(enqueue("q", 1))

@@ -211,7 +211,7 @@ func TestOpenRejectsCorruptLog(t *testing.T) {
 func TestOpenRejectsMissingStateFile(t *testing.T) {
 	dir := t.TempDir()
 	c := testConfig(t, dir)
-	c.Raft.TrailingLogs = minTrailing
+	c.Raft.TrailingBytes = 1
 	c.Checkpoints.Interval = 10 * time.Millisecond
 	m := startReady(t, c)
 	eventually.True(t, "a compacted log", func() bool {

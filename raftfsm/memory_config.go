@@ -52,4 +52,6 @@ func (c *Config) setBufferDefaults() {
 	setDefault(&c.Checkpoints.HardBytes, share(48, 256<<20))
 	setDefault(&c.Checkpoints.PayloadBudget, share(32, 64<<20))
 	setDefault(&c.Proposals.PendingBytes, max(share(16, 64<<20), 8<<20)) // the largest request must fit
+	// The log's indexes take 20 bytes of memory per entry, which is up to a quarter of a small entry.
+	setDefault(&c.Raft.TrailingBytes, uint64(share(4, 64<<20)))
 }

@@ -181,7 +181,7 @@ func TestMetricsOfCluster(t *testing.T) {
 func TestMetricsOfSnapshotInstall(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		registries, change := withRegistries(func(c *Config) {
-			c.Raft.TrailingLogs = minTrailing
+			c.Raft.TrailingBytes = 1
 			c.Checkpoints.Interval = 20 * time.Millisecond
 		})
 		g := newCluster(t, 1, change)

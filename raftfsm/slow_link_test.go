@@ -19,7 +19,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-func shortLog(c *Config) { c.Raft.TrailingLogs = minTrailing }
+func shortLog(c *Config) { c.Raft.TrailingBytes = 1 }
 
 // writeLarge enqueues n tasks of 256 KiB, each in an entry of its own.
 func (g *testCluster) writeLarge(n int) {

@@ -22,9 +22,9 @@ const (
 	snapshotValues = 16
 	// snapshotRate makes a transfer last for a few seconds, where links can be throttled.
 	snapshotRate = 40 * mbit
-	// beyondLog is the number of entries that a member must miss to need a snapshot: raftfsm.RaftConfig.TrailingLogs, plus the entries that
-	// are not worth deleting yet.
-	beyondLog = 2048 + 200
+	// beyondLog is the number of values of the largest size that a member must miss to need a snapshot. They exceed
+	// raftfsm.RaftConfig.TrailingBytes by the entries that are not worth deleting yet.
+	beyondLog = 64 + 64
 )
 
 func (r *run) freezeSender(random *rand.Rand) error   { return r.freezeInSnapshot(random, true) }
@@ -74,18 +74,23 @@ func (r *run) writeWithout(frozen int, queue string, gap time.Duration) error {
 
 // outrun writes until the leader has compacted the entries that the stopped member late needs. It returns the leader's last index.
 func (r *run) outrun(late int, queue string, value []byte) (index uint64, err error) {
-	_, status, err := r.leader()
-	if err != nil {
-		return 0, err
+	filler := r.unique("filler") // it is discarded, so that the snapshot stays small
+	for range beyondLog / snapshotValues {
+		if _, err := r.enqueueLargest(filler, value, snapshotValues, others(late)...); err != nil {
+			return 0, err
+		}
+		if err := r.discard(filler); err != nil {
+			return 0, err
+		}
 	}
 	if _, err := r.enqueueLargest(queue, value, snapshotValues, others(late)...); err != nil {
 		return 0, err
 	}
-	for goal := status.GetCommitIndex() + beyondLog; err == nil && status.GetCheckpointIndex() < goal; _, status, err = r.leader() {
-		for range 50 { // one at a time, so that each takes an entry
-			if _, err := r.enqueue("", &rowlockv1.NewTask{Queue: queue}, others(late)...); err != nil {
-				return 0, err
-			}
+
+	_, status, err := r.leader()
+	for goal := status.GetCommitIndex(); err == nil && status.GetCheckpointIndex() < goal; _, status, err = r.leader() {
+		if !pause(r.ctx, 50*time.Millisecond) {
+			return 0, r.ctx.Err()
 		}
 	}
 	return status.GetAppliedIndex(), err

@@ -195,7 +195,7 @@ func TestScrubsCanBeTurnedOff(t *testing.T) {
 }
 
 func TestLeaderWhoseSnapshotIsRejectedHandsOver(t *testing.T) {
-	scenarioOf(t, 3, func(c *raftfsm.Config) { c.ScrubEvery, c.Raft.TrailingLogs = -1, 64 }, func(t *testing.T, c *sim.Cluster) {
+	scenarioOf(t, 3, func(c *raftfsm.Config) { c.ScrubEvery, c.Raft.TrailingBytes = -1, 1 }, func(t *testing.T, c *sim.Cluster) {
 		p := c.Program("app")
 		plantNeedle(t, c, p)
 		for range 250 { // so that the log is trimmed

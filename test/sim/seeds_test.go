@@ -36,18 +36,18 @@ var shortSeeds = []uint64{1, 3, 5, 7, 9, 17, 20, 24, 5 * chaosEvery}
 
 // settings are what a seed of test/chaos chooses besides the faults.
 type settings struct {
-	pace         int
-	heldLevel    uint32 // n0 holds the feature level here until it restarts in the second half of the run; 0 is none
-	trailingLogs uint64 // with few entries, a member that was away needs a snapshot
-	logKind      store.LogKind
+	pace          int
+	heldLevel     uint32 // n0 holds the feature level here until it restarts in the second half of the run; 0 is none
+	trailingBytes uint64 // with a short log, a member that was away needs a snapshot
+	logKind       store.LogKind
 }
 
 func settingsOf(seed uint64) settings {
 	random := rand.New(rand.NewPCG(seed, 0))
 	s := settings{
-		pace:         []int{100, 1, 10, 100}[seed/chaosEvery%4],
-		trailingLogs: []uint64{64, 2048}[random.IntN(2)],
-		logKind:      []store.LogKind{store.LogBolt, store.DefaultLogKind, store.DefaultLogKind}[random.IntN(3)],
+		pace:          []int{100, 1, 10, 100}[seed/chaosEvery%4],
+		trailingBytes: []uint64{1, 256 << 10}[random.IntN(2)],
+		logKind:       []store.LogKind{store.LogBolt, store.DefaultLogKind, store.DefaultLogKind}[random.IntN(3)],
 	}
 	if random.IntN(3) == 0 {
 		s.heldLevel = task.MinLevel
@@ -99,7 +99,7 @@ func playChaos(t *testing.T, seed uint64) (report chaos.Report) {
 	run := chaos.Simulation{Seed: seed, Pace: s.pace, Length: time.Duration(s.pace) * runLength, LevelHeld: s.heldLevel > 0}
 	var began time.Time
 	configure := func(m *sim.Member, c *server.Config) {
-		c.Node.SessionTTL, c.Node.Raft.TrailingLogs, c.Node.LogKind = run.SessionTTL(), s.trailingLogs, s.logKind
+		c.Node.SessionTTL, c.Node.Raft.TrailingBytes, c.Node.LogKind = run.SessionTTL(), s.trailingBytes, s.logKind
 		if m.Name == "n0" && (began.IsZero() || time.Since(began) < run.Length/2) {
 			c.Node.MaxFeatureLevel = s.heldLevel
 		}

@@ -18,7 +18,7 @@ const holder = "n0"
 
 func (r *run) configure(m *sim.Member, c *server.Config) {
 	c.Node.Raft = r.timeouts(m)
-	c.Node.Raft.TrailingLogs, c.Node.LogKind, c.Node.SessionTTL, c.Node.MaxVoters = r.trailingLogs, r.logKind, r.ttl, r.voters
+	c.Node.Raft.TrailingBytes, c.Node.LogKind, c.Node.SessionTTL, c.Node.MaxVoters = r.trailingBytes, r.logKind, r.ttl, r.voters
 	c.Node.Raft.HungDisk = time.Hour // a frozen member's watchdog still runs, and would take the freeze for a failed disk
 	c.Node.ChecksumInterval = 2 * time.Second
 	if r.selfRepair {

@@ -16,7 +16,7 @@ type settings struct {
 	diskDelay        time.Duration // of each write of the log
 	ttl              time.Duration // of sessions
 	heldLevel        uint32        // n0 holds the feature level here until the last fault has ended; 0 is none
-	trailingLogs     uint64        // with few entries, a member that was away needs a snapshot
+	trailingBytes    uint64        // with a short log, a member that was away needs a snapshot
 	logKind          store.LogKind
 	workers          int // of the SDK
 	lanes            int // the number of faults that can overlap
@@ -34,14 +34,14 @@ func settingsOf(seed uint64) settings {
 	const ms = time.Millisecond
 	random := rand.New(rand.NewPCG(seed, 0))
 	s := settings{
-		voters:       oneOf(random, 1, 3, 3, 3, 3, 5),
-		latency:      oneOf(random, ms/5, 2*ms, 20*ms),
-		diskDelay:    oneOf(random, 0, 0, 2*ms, 10*ms),
-		ttl:          oneOf[time.Duration](random, 1, 1, 2, 2, 2, 3, 3, 10) * time.Second,
-		trailingLogs: oneOf[uint64](random, 64, 2048),
-		logKind:      oneOf(random, store.LogBolt, store.DefaultLogKind, store.DefaultLogKind, store.DefaultLogKind),
-		workers:      1 + random.IntN(3),
-		lanes:        oneOf(random, 1, 1, 2),
+		voters:        oneOf(random, 1, 3, 3, 3, 3, 5),
+		latency:       oneOf(random, ms/5, 2*ms, 20*ms),
+		diskDelay:     oneOf(random, 0, 0, 2*ms, 10*ms),
+		ttl:           oneOf[time.Duration](random, 1, 1, 2, 2, 2, 3, 3, 10) * time.Second,
+		trailingBytes: oneOf[uint64](random, 1, 256<<10),
+		logKind:       oneOf(random, store.LogBolt, store.DefaultLogKind, store.DefaultLogKind, store.DefaultLogKind),
+		workers:       1 + random.IntN(3),
+		lanes:         oneOf(random, 1, 1, 2),
 	}
 	if s.voters == 3 {
 		s.standbys = oneOf(random, 0, 0, 0, 2)
