@@ -38,6 +38,7 @@ const (
 	sessionsName   = "host-sessions"
 	guardName      = "second-cluster-guard"
 	rebuiltName    = "rebuilt"
+	authName       = "auth-required"
 	damagedName    = "damaged"
 	scrubbedName   = "scrubbed"
 	repairedName   = "repaired"
@@ -60,7 +61,7 @@ func usedNames() []string {
 		damagedName, damagedName + disk.New,
 		scrubbedName, scrubbedName + disk.New,
 		repairedName, repairedName + disk.New,
-		unixsocket.Name, unixsocket.DashboardName, guardName, rebuiltName,
+		unixsocket.Name, unixsocket.DashboardName, guardName, rebuiltName, authName,
 	}
 }
 

@@ -19,6 +19,12 @@ func Guarded(dir string) (bool, error) { return exists(Dir(dir).path(guardName))
 // SetGuarded durably sets or removes that marker. The caller must hold the directory's lock.
 func SetGuarded(dir string, guarded bool) error { return Dir(dir).setMarker(guardName, guarded) }
 
+// AuthRequired reports whether the server of dir last ran with a token or client certificates.
+func AuthRequired(dir string) (bool, error) { return exists(Dir(dir).path(authName)) }
+
+// SetAuthRequired durably sets or removes that marker. The caller must hold the directory's lock.
+func SetAuthRequired(dir string, required bool) error { return Dir(dir).setMarker(authName, required) }
+
 func (d Dir) setMarker(name string, set bool) error {
 	path := d.path(name)
 	marked, err := exists(path)

@@ -81,6 +81,9 @@ func hostMember(ctx context.Context, settings settings) (*Server, *server.Server
 	case member := <-ready:
 		return hosted, member, nil
 	case <-hosted.done:
+		if errors.Is(hosted.err, server.ErrAuthDropped) {
+			return nil, nil, fmt.Errorf("%w: set CredentialsDir, or Insecure to turn authentication off", hosted.err)
+		}
 		return nil, nil, hosted.err
 	case <-ctx.Done():
 		return nil, nil, errors.Join(ctx.Err(), hosted.Close())

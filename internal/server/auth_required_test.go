@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/cert"
+	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/internal/test/memnet"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc"
@@ -53,6 +54,50 @@ func TestFounderWithoutTokenDoesNotJoin(t *testing.T) {
 	if !errors.Is(err, ErrJoinRequiresToken) {
 		t.Errorf("got %v, want %v", err, ErrJoinRequiresToken)
 	}
+}
+
+// TestLostCredentialsStopTheServer starts one data directory on loopback again and again, with changing settings.
+func TestLostCredentialsStopTheServer(t *testing.T) {
+	token, err := access.ReadBootstrap(fileWith(t, []byte(strings.Repeat("0123456789", 5))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		dir, host, security := t.TempDir(), memnet.New(0).Host(), memberSecurity(t)
+		nothing := func(*Config) {}
+		withToken := func(c *Config) { c.API.Bootstrap = token }
+		for _, start := range []struct {
+			name      string
+			configure func(*Config)
+			want      error
+		}{
+			{"new, without credentials", nothing, nil},
+			{"enabling tokens", func(c *Config) { c.API.Bootstrap, c.API.Anonymous = token, true }, nil},
+			{"with a token", withToken, nil},
+			{"the token is lost", nothing, ErrAuthDropped},
+			{"only TLS", func(c *Config) { c.Security = security }, ErrAuthDropped},
+			{"without ports", func(c *Config) { c.API.APIAddr, c.API.HTTPAddr = inprocess.Addr, inprocess.Addr }, nil},
+			{"the token is still lost", nothing, ErrAuthDropped},
+			{"client certificates instead", func(c *Config) { c.Security = &cert.Security{Files: security.Files, Clients: true} }, nil},
+			{"the certificates are lost", nothing, ErrAuthDropped},
+			{"insecure", func(c *Config) { c.Insecure = true }, nil},
+			{"after insecure", nothing, nil},
+		} {
+			config := Config{
+				Node:       raftfsm.Config{DataDir: dir, NodeID: "n1", RaftAddr: host.Addr(7301)},
+				API:        rpc.Config{APIAddr: host.Addr(7300), HTTPAddr: host.Addr(7302)},
+				Membership: MembershipConfig{BootstrapExpect: 1},
+				Network:    host,
+			}
+			start.configure(&config)
+			ctx, stop := context.WithTimeout(t.Context(), 5*time.Second)
+			err := Serve(ctx, config)
+			stop()
+			if !errors.Is(err, start.want) {
+				t.Errorf("%s: got %v, want %v", start.name, err, start.want)
+			}
+		}
+	})
 }
 
 // founderAccess is what a founder requires of its clients.

@@ -33,6 +33,9 @@ type Config struct {
 	//   - New returns ErrAuthRequired if the member requires neither tokens nor client certificates.
 	//   - New or Run returns ErrJoinRequiresToken instead of joining a cluster that requires tokens,
 	//     if the member has no bootstrap token.
+	//
+	// Insecure also lets a member start without the authentication that it last required; see
+	// ErrAuthDropped.
 	Reachable, Insecure bool
 
 	// Reload triggers an immediate reload of the certificate files. It may be nil.

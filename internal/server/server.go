@@ -60,6 +60,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if err := s.openNode(ctx, registry); err != nil {
 		return nil, cfg.explainDamage(err)
 	}
+	cfg.noteAuthRequired()
 
 	registry.MustRegister(cfg.Membership.bootstrapsAloneMetric(), cfg.archiveConfiguredMetric())
 

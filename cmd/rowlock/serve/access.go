@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"errors"
 	"log/slog"
 
 	"github.com/spf13/pflag"
@@ -55,7 +56,7 @@ const insecureEnvHint = " (in a container, set ROWLOCK_INSECURE=true)"
 // addInsecure registers --insecure, which only 'rowlock server' has.
 func (a *accessFlags) addInsecure(flags *pflag.FlagSet) {
 	flags.BoolVar(&a.insecure, "insecure", false,
-		"allow non-loopback addresses without TLS or authentication")
+		"allow non-loopback addresses without TLS or authentication, and turning authentication off")
 	cli.Settings(flags, "insecure")
 }
 
@@ -162,9 +163,15 @@ func (a *accessFlags) checkExposure(listeners []listener, security *cert.Securit
 		flagName, remedy)
 }
 
-// authRequiredError adds the remedies to err, with which the server has refused to run on a
-// non-loopback address without authentication.
+// authRequiredError adds the remedies to err, with which the server has refused to run without
+// authentication.
 func (s *serveFlags) authRequiredError(err error) error {
+	if errors.Is(err, server.ErrAuthDropped) {
+		return cli.Exitf(cli.ExitRefused,
+			"%s: restore its credentials, or turn authentication off for %s by starting it once with 'rowlock server --insecure'"+insecureEnvHint,
+			err, s.dataDir)
+	}
+
 	remedy := "set --credentials-dir, or --tls-cert, --tls-key, --tls-ca and --bootstrap-token-file"
 	if s.credentials.Path != "" {
 		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " + s.credentials.Path
