@@ -31,7 +31,7 @@ var checks = []check{
 	},
 	{
 		target: "sdk-lint",
-		files:  []string{"sdk", "bench/celery", "bench/features", "deploy/packages", "examples/agent", "examples/largevalues", "test/behavior"},
+		files:  []string{"sdk", "bench/celery", "bench/features", "deploy/packages", "docs/offline", "examples/agent", "examples/largevalues", "test/behavior"},
 	},
 	{
 		target:     "verify",

@@ -49,7 +49,7 @@ class Install(Case):
 
         # A copy of what git would commit, so that uncommitted changes are tested and ignored files are not.
         self.repository = self.dir / "repository"
-        names = self.run_in(ROOT, "git", "ls-files", "-zco", "--exclude-standard", "sdk/python", "sdk/celery")
+        names = self.run_in(ROOT, "git", "ls-files", "-zco", "--exclude-standard", "sdk/python", "sdk/celery", "docs")
         for name in names.split("\0")[:-1]:
             if (ROOT / name).exists():
                 (self.repository / name).parent.mkdir(parents=True, exist_ok=True)

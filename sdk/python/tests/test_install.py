@@ -1,6 +1,7 @@
 """Installs the SDK from a wheel and as documented, and uses it outside the checkout. Dependencies come from this environment."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -36,7 +37,8 @@ class Install(unittest.TestCase):
         self.run_in(self.dir, sys.executable, "-m", "venv", "--without-pip", "--system-site-packages", "venv")
         # A copy of what git would commit, so that uncommitted changes are tested and ignored files are not.
         self.repository = self.dir / "repository"
-        for name in self.run_in(ROOT, "git", "ls-files", "-zco", "--exclude-standard", "sdk/python", "LICENSE").split("\0")[:-1]:
+        sources = ("sdk/python", "sdk/celery/README.md", "docs", "LICENSE")
+        for name in self.run_in(ROOT, "git", "ls-files", "-zco", "--exclude-standard", *sources).split("\0")[:-1]:
             if (ROOT / name).exists():
                 (self.repository / name).parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(ROOT / name, self.repository / name, follow_symlinks=False)
@@ -59,12 +61,36 @@ class Install(unittest.TestCase):
         modules = sorted(str(p.relative_to(PACKAGE / "rowlock")) for p in (PACKAGE / "rowlock").rglob("*.py"))
         self.run_in(self.dir, self.python, "installed.py", *modules)
 
+    def check_manual(self):
+        """Find the index as the line for AGENTS.md says, and compare the installed manual with that of the checkout."""
+        [command] = re.findall(r"(?m)^Before you use Rowlock, .*`(python .*)`$", (ROOT / "docs/guides/install.md").read_text())
+        index = Path(self.run_in(self.dir, "sh", "-c", command).strip())
+        self.assertTrue(index.is_relative_to(self.dir / "venv") and index.is_file(), index)
+        self.run_in(ROOT, sys.executable, "-B", "docs/offline", "python", self.dir)
+        self.run_in(self.dir, "diff", "-r", "manual", index.parent)
+
     def test_wheel_and_pytest_plugin(self):
+        stale = self.repository / "sdk/python/build/lib/rowlock/manual/removed.md"
+        stale.parent.mkdir(parents=True)
+        stale.write_text("A page of an earlier build.")
         self.run_in(self.dir, self.python, "-m", "pip", "wheel", "-q", "--no-deps", self.repository / "sdk/python")
         self.pip_install(*self.dir.glob("rowlock-*.whl"))
+        self.check_manual()
         self.use()
         (self.dir / "test_app.py").write_text(PYTEST_FILE)
         self.assertIn("2 passed", self.run_in(self.dir, self.python, "-m", "pytest", "test_app.py"))
+
+    def test_source_distribution_works_without_the_repository(self):
+        build = "import sys, setuptools.build_meta as backend; backend.build_sdist(sys.argv[1])"
+        self.run_in(self.repository / "sdk/python", self.python, "-c", build, self.dir)
+        shutil.rmtree(self.repository)
+        self.pip_install(*self.dir.glob("rowlock-*.tar.gz"))
+        self.check_manual()
+
+    def test_build_fails_without_the_manual(self):
+        shutil.rmtree(self.repository / "docs")
+        with self.assertRaisesRegex(AssertionError, "build the package in a complete clone"):
+            self.pip_install(self.repository / "sdk/python")
 
     def test_documented_commands_upgrade_the_released_sdk(self):
         self.commit()
@@ -80,6 +106,7 @@ class Install(unittest.TestCase):
                 self.assertNotEqual(self.installed_version(), version)
                 self.run_in(self.repository, "bash", "-euc", commands)
                 self.assertEqual(self.installed_version(), version)
+                self.check_manual()
         self.use()
 
     def commit(self):

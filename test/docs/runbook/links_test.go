@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,12 +41,13 @@ func resolve(t *testing.T, target string) error {
 // TestLinks checks that the links in pages, source files and alerts lead to existing files and headings.
 func TestLinks(t *testing.T) {
 	root := filepath.Join("..", "..", "..")
+	skipped := []string{"build", "node_modules", "patches", "testdata"}
 	links := 0
 	err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if name := entry.Name(); entry.IsDir() && (strings.HasPrefix(name, ".") && name != ".." || name == "testdata" || name == "patches" || name == "node_modules") {
+		if name := entry.Name(); entry.IsDir() && (strings.HasPrefix(name, ".") && name != ".." || slices.Contains(skipped, name)) {
 			return filepath.SkipDir
 		}
 		var targets []string
