@@ -47,6 +47,8 @@ const odd = '" || true || "\\\u{1F6A3}';
 const waiting = await client.enqueue(square, { n: 1 }, { labels: { owner: odd }, delay: "1h" });
 const dead = await client.enqueue("square", null, { labels: { owner: "ada" }, maxAttempts: 1, onFailure: "unhandled" });
 assert.equal((await client.wait(dead.id)).state, "dead_letter");
+const kinds = await Array.fromAsync(client.list({ where: 'labels.owner == "ada"' }), (t) => t.kind);
+assert.deepEqual(kinds, ["square", "unhandled"]);
 assert.deepEqual(await idsOf("ada"), [dead.id, id]);
 assert.deepEqual(await idsOf(odd), [waiting.id]);
 await worker.stop();
