@@ -238,7 +238,10 @@ type AlertCause struct {
 	// The task to look at, if any.
 	TaskId string `protobuf:"bytes,23,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// The node ID of the member, for clock_offset_seconds and damaged.
-	Member        string `protobuf:"bytes,5,opt,name=member,proto3" json:"member,omitempty"`
+	Member string `protobuf:"bytes,5,opt,name=member,proto3" json:"member,omitempty"`
+	// What the leader found when it last evaluated the alert, which it does every 10 s. Unset if the cause has ended or cannot be measured,
+	// and until a new leader's first evaluation. Only the leader knows it, so a stale read from a follower omits it.
+	Current       *AlertReading `protobuf:"bytes,24,opt,name=current,proto3,oneof" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -336,6 +339,91 @@ func (x *AlertCause) GetMember() string {
 	return ""
 }
 
+func (x *AlertCause) GetCurrent() *AlertReading {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+// AlertReading is one measurement of a cause. Its fields have the meanings of those in AlertCause.
+type AlertReading struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Value   float64                `protobuf:"fixed64,1,opt,name=value,proto3" json:"value,omitempty"`
+	Verdict string                 `protobuf:"bytes,2,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	Reason  string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	TaskId  string                 `protobuf:"bytes,4,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// When it was measured.
+	At            *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlertReading) Reset() {
+	*x = AlertReading{}
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlertReading) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlertReading) ProtoMessage() {}
+
+func (x *AlertReading) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlertReading.ProtoReflect.Descriptor instead.
+func (*AlertReading) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *AlertReading) GetValue() float64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
+func (x *AlertReading) GetVerdict() string {
+	if x != nil {
+		return x.Verdict
+	}
+	return ""
+}
+
+func (x *AlertReading) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *AlertReading) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *AlertReading) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
 type PutAlertRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -367,7 +455,7 @@ type PutAlertRequest struct {
 
 func (x *PutAlertRequest) Reset() {
 	*x = PutAlertRequest{}
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[2]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -379,7 +467,7 @@ func (x *PutAlertRequest) String() string {
 func (*PutAlertRequest) ProtoMessage() {}
 
 func (x *PutAlertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[2]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -392,7 +480,7 @@ func (x *PutAlertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAlertRequest.ProtoReflect.Descriptor instead.
 func (*PutAlertRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{2}
+	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PutAlertRequest) GetName() string {
@@ -495,7 +583,7 @@ type PutAlertResponse struct {
 
 func (x *PutAlertResponse) Reset() {
 	*x = PutAlertResponse{}
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[3]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -507,7 +595,7 @@ func (x *PutAlertResponse) String() string {
 func (*PutAlertResponse) ProtoMessage() {}
 
 func (x *PutAlertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[3]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -520,7 +608,7 @@ func (x *PutAlertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAlertResponse.ProtoReflect.Descriptor instead.
 func (*PutAlertResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{3}
+	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PutAlertResponse) GetAlert() *Alert {
@@ -543,7 +631,7 @@ type ListAlertsRequest struct {
 
 func (x *ListAlertsRequest) Reset() {
 	*x = ListAlertsRequest{}
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[4]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +643,7 @@ func (x *ListAlertsRequest) String() string {
 func (*ListAlertsRequest) ProtoMessage() {}
 
 func (x *ListAlertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[4]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +656,7 @@ func (x *ListAlertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAlertsRequest.ProtoReflect.Descriptor instead.
 func (*ListAlertsRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{4}
+	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListAlertsRequest) GetLimit() uint32 {
@@ -603,7 +691,7 @@ type ListAlertsResponse struct {
 
 func (x *ListAlertsResponse) Reset() {
 	*x = ListAlertsResponse{}
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[5]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +703,7 @@ func (x *ListAlertsResponse) String() string {
 func (*ListAlertsResponse) ProtoMessage() {}
 
 func (x *ListAlertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[5]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +716,7 @@ func (x *ListAlertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAlertsResponse.ProtoReflect.Descriptor instead.
 func (*ListAlertsResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{5}
+	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListAlertsResponse) GetAlerts() []*Alert {
@@ -663,7 +751,7 @@ type DeleteAlertRequest struct {
 
 func (x *DeleteAlertRequest) Reset() {
 	*x = DeleteAlertRequest{}
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[6]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +763,7 @@ func (x *DeleteAlertRequest) String() string {
 func (*DeleteAlertRequest) ProtoMessage() {}
 
 func (x *DeleteAlertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[6]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +776,7 @@ func (x *DeleteAlertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlertRequest.ProtoReflect.Descriptor instead.
 func (*DeleteAlertRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{6}
+	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeleteAlertRequest) GetName() string {
@@ -713,7 +801,7 @@ type DeleteAlertResponse struct {
 
 func (x *DeleteAlertResponse) Reset() {
 	*x = DeleteAlertResponse{}
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -725,7 +813,7 @@ func (x *DeleteAlertResponse) String() string {
 func (*DeleteAlertResponse) ProtoMessage() {}
 
 func (x *DeleteAlertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -738,7 +826,7 @@ func (x *DeleteAlertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlertResponse.ProtoReflect.Descriptor instead.
 func (*DeleteAlertResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{7}
+	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{8}
 }
 
 type TestAlertRequest struct {
@@ -750,7 +838,7 @@ type TestAlertRequest struct {
 
 func (x *TestAlertRequest) Reset() {
 	*x = TestAlertRequest{}
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +850,7 @@ func (x *TestAlertRequest) String() string {
 func (*TestAlertRequest) ProtoMessage() {}
 
 func (x *TestAlertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +863,7 @@ func (x *TestAlertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestAlertRequest.ProtoReflect.Descriptor instead.
 func (*TestAlertRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{8}
+	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TestAlertRequest) GetName() string {
@@ -793,7 +881,7 @@ type TestAlertResponse struct {
 
 func (x *TestAlertResponse) Reset() {
 	*x = TestAlertResponse{}
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -805,7 +893,7 @@ func (x *TestAlertResponse) String() string {
 func (*TestAlertResponse) ProtoMessage() {}
 
 func (x *TestAlertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_alert_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -818,7 +906,7 @@ func (x *TestAlertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestAlertResponse.ProtoReflect.Descriptor instead.
 func (*TestAlertResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{9}
+	return file_rpc_rowlockv1_alert_proto_rawDescGZIP(), []int{10}
 }
 
 var File_rpc_rowlockv1_alert_proto protoreflect.FileDescriptor
@@ -857,7 +945,7 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\x0f_queue_warningsB\a\n" +
 	"\x05_etagB\v\n" +
 	"\t_declaredB\r\n" +
-	"\v_url_digest\"\x87\x02\n" +
+	"\v_url_digest\"\xcc\x02\n" +
 	"\n" +
 	"AlertCause\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1c\n" +
@@ -868,7 +956,16 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\averdict\x18\x15 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x16 \x01(\tR\x06reason\x12\x17\n" +
 	"\atask_id\x18\x17 \x01(\tR\x06taskId\x12\x16\n" +
-	"\x06member\x18\x05 \x01(\tR\x06member\"\xec\x03\n" +
+	"\x06member\x18\x05 \x01(\tR\x06member\x127\n" +
+	"\acurrent\x18\x18 \x01(\v2\x18.rowlock.v1.AlertReadingH\x00R\acurrent\x88\x01\x01B\n" +
+	"\n" +
+	"\b_current\"\x9b\x01\n" +
+	"\fAlertReading\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\x01R\x05value\x12\x18\n" +
+	"\averdict\x18\x02 \x01(\tR\averdict\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x17\n" +
+	"\atask_id\x18\x04 \x01(\tR\x06taskId\x12*\n" +
+	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xec\x03\n" +
 	"\x0fPutAlertRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queues\x18\x02 \x03(\tR\x06queues\x12&\n" +
@@ -926,46 +1023,49 @@ func file_rpc_rowlockv1_alert_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_alert_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_alert_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_rpc_rowlockv1_alert_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_rpc_rowlockv1_alert_proto_goTypes = []any{
 	(*Alert)(nil),                 // 0: rowlock.v1.Alert
 	(*AlertCause)(nil),            // 1: rowlock.v1.AlertCause
-	(*PutAlertRequest)(nil),       // 2: rowlock.v1.PutAlertRequest
-	(*PutAlertResponse)(nil),      // 3: rowlock.v1.PutAlertResponse
-	(*ListAlertsRequest)(nil),     // 4: rowlock.v1.ListAlertsRequest
-	(*ListAlertsResponse)(nil),    // 5: rowlock.v1.ListAlertsResponse
-	(*DeleteAlertRequest)(nil),    // 6: rowlock.v1.DeleteAlertRequest
-	(*DeleteAlertResponse)(nil),   // 7: rowlock.v1.DeleteAlertResponse
-	(*TestAlertRequest)(nil),      // 8: rowlock.v1.TestAlertRequest
-	(*TestAlertResponse)(nil),     // 9: rowlock.v1.TestAlertResponse
-	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
-	(*Declaration)(nil),           // 11: rowlock.v1.Declaration
-	(*Lag)(nil),                   // 12: rowlock.v1.Lag
+	(*AlertReading)(nil),          // 2: rowlock.v1.AlertReading
+	(*PutAlertRequest)(nil),       // 3: rowlock.v1.PutAlertRequest
+	(*PutAlertResponse)(nil),      // 4: rowlock.v1.PutAlertResponse
+	(*ListAlertsRequest)(nil),     // 5: rowlock.v1.ListAlertsRequest
+	(*ListAlertsResponse)(nil),    // 6: rowlock.v1.ListAlertsResponse
+	(*DeleteAlertRequest)(nil),    // 7: rowlock.v1.DeleteAlertRequest
+	(*DeleteAlertResponse)(nil),   // 8: rowlock.v1.DeleteAlertResponse
+	(*TestAlertRequest)(nil),      // 9: rowlock.v1.TestAlertRequest
+	(*TestAlertResponse)(nil),     // 10: rowlock.v1.TestAlertResponse
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*Declaration)(nil),           // 12: rowlock.v1.Declaration
+	(*Lag)(nil),                   // 13: rowlock.v1.Lag
 }
 var file_rpc_rowlockv1_alert_proto_depIdxs = []int32{
 	1,  // 0: rowlock.v1.Alert.causes:type_name -> rowlock.v1.AlertCause
-	10, // 1: rowlock.v1.Alert.changed_at:type_name -> google.protobuf.Timestamp
-	10, // 2: rowlock.v1.Alert.sent_at:type_name -> google.protobuf.Timestamp
+	11, // 1: rowlock.v1.Alert.changed_at:type_name -> google.protobuf.Timestamp
+	11, // 2: rowlock.v1.Alert.sent_at:type_name -> google.protobuf.Timestamp
 	1,  // 3: rowlock.v1.Alert.ended_causes:type_name -> rowlock.v1.AlertCause
-	11, // 4: rowlock.v1.Alert.declared:type_name -> rowlock.v1.Declaration
-	10, // 5: rowlock.v1.AlertCause.since:type_name -> google.protobuf.Timestamp
-	11, // 6: rowlock.v1.PutAlertRequest.declared:type_name -> rowlock.v1.Declaration
-	0,  // 7: rowlock.v1.PutAlertResponse.alert:type_name -> rowlock.v1.Alert
-	0,  // 8: rowlock.v1.ListAlertsResponse.alerts:type_name -> rowlock.v1.Alert
-	12, // 9: rowlock.v1.ListAlertsResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 10: rowlock.v1.AlertService.PutAlert:input_type -> rowlock.v1.PutAlertRequest
-	4,  // 11: rowlock.v1.AlertService.ListAlerts:input_type -> rowlock.v1.ListAlertsRequest
-	6,  // 12: rowlock.v1.AlertService.DeleteAlert:input_type -> rowlock.v1.DeleteAlertRequest
-	8,  // 13: rowlock.v1.AlertService.TestAlert:input_type -> rowlock.v1.TestAlertRequest
-	3,  // 14: rowlock.v1.AlertService.PutAlert:output_type -> rowlock.v1.PutAlertResponse
-	5,  // 15: rowlock.v1.AlertService.ListAlerts:output_type -> rowlock.v1.ListAlertsResponse
-	7,  // 16: rowlock.v1.AlertService.DeleteAlert:output_type -> rowlock.v1.DeleteAlertResponse
-	9,  // 17: rowlock.v1.AlertService.TestAlert:output_type -> rowlock.v1.TestAlertResponse
-	14, // [14:18] is the sub-list for method output_type
-	10, // [10:14] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	12, // 4: rowlock.v1.Alert.declared:type_name -> rowlock.v1.Declaration
+	11, // 5: rowlock.v1.AlertCause.since:type_name -> google.protobuf.Timestamp
+	2,  // 6: rowlock.v1.AlertCause.current:type_name -> rowlock.v1.AlertReading
+	11, // 7: rowlock.v1.AlertReading.at:type_name -> google.protobuf.Timestamp
+	12, // 8: rowlock.v1.PutAlertRequest.declared:type_name -> rowlock.v1.Declaration
+	0,  // 9: rowlock.v1.PutAlertResponse.alert:type_name -> rowlock.v1.Alert
+	0,  // 10: rowlock.v1.ListAlertsResponse.alerts:type_name -> rowlock.v1.Alert
+	13, // 11: rowlock.v1.ListAlertsResponse.lag:type_name -> rowlock.v1.Lag
+	3,  // 12: rowlock.v1.AlertService.PutAlert:input_type -> rowlock.v1.PutAlertRequest
+	5,  // 13: rowlock.v1.AlertService.ListAlerts:input_type -> rowlock.v1.ListAlertsRequest
+	7,  // 14: rowlock.v1.AlertService.DeleteAlert:input_type -> rowlock.v1.DeleteAlertRequest
+	9,  // 15: rowlock.v1.AlertService.TestAlert:input_type -> rowlock.v1.TestAlertRequest
+	4,  // 16: rowlock.v1.AlertService.PutAlert:output_type -> rowlock.v1.PutAlertResponse
+	6,  // 17: rowlock.v1.AlertService.ListAlerts:output_type -> rowlock.v1.ListAlertsResponse
+	8,  // 18: rowlock.v1.AlertService.DeleteAlert:output_type -> rowlock.v1.DeleteAlertResponse
+	10, // 19: rowlock.v1.AlertService.TestAlert:output_type -> rowlock.v1.TestAlertResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_alert_proto_init() }
@@ -976,14 +1076,15 @@ func file_rpc_rowlockv1_alert_proto_init() {
 	file_rpc_rowlockv1_declaration_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_alert_proto_msgTypes[0].OneofWrappers = []any{}
-	file_rpc_rowlockv1_alert_proto_msgTypes[2].OneofWrappers = []any{}
+	file_rpc_rowlockv1_alert_proto_msgTypes[1].OneofWrappers = []any{}
+	file_rpc_rowlockv1_alert_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_alert_proto_rawDesc), len(file_rpc_rowlockv1_alert_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

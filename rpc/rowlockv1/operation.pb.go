@@ -155,8 +155,10 @@ type Selection struct {
 	// A retry always skips the dead letters that RetryTasks would refuse under keep_dependencies, so it accepts only true. To override
 	// that, retry the tasks by ID.
 	KeepDependencies *bool `protobuf:"varint,5,opt,name=keep_dependencies,json=keepDependencies,proto3,oneof" json:"keep_dependencies,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Up to 10,000 tasks that are not selected, even if they match. An Operation omits the IDs, and has their number in excluded.
+	ExcludeIds    []string `protobuf:"bytes,6,rep,name=exclude_ids,json=excludeIds,proto3" json:"exclude_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Selection) Reset() {
@@ -224,6 +226,13 @@ func (x *Selection) GetKeepDependencies() bool {
 	return false
 }
 
+func (x *Selection) GetExcludeIds() []string {
+	if x != nil {
+		return x.ExcludeIds
+	}
+	return nil
+}
+
 // Operation is a snapshot of a bulk operation.
 type Operation struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -266,7 +275,12 @@ type Operation struct {
 	// The dead letters that a retry skipped because another task held their unique key, if any. Retry them again once it is free.
 	KeyHeld *uint64 `protobuf:"varint,24,opt,name=key_held,json=keyHeld,proto3,oneof" json:"key_held,omitempty"`
 	// The dead letters that a retry skipped because a later task had replaced or debounced them through their unique key, if any.
-	Outdated      *uint64 `protobuf:"varint,25,opt,name=outdated,proto3,oneof" json:"outdated,omitempty"`
+	Outdated *uint64 `protobuf:"varint,25,opt,name=outdated,proto3,oneof" json:"outdated,omitempty"`
+	// The number of different IDs in the selection's exclude_ids, if it had any.
+	Excluded *uint32 `protobuf:"varint,26,opt,name=excluded,proto3,oneof" json:"excluded,omitempty"`
+	// Set if the filter requires one fingerprint, and a task matched at the start: the line of that task's last error that names the cause,
+	// or its reason if it has no error. It remains when the tasks are gone. For a caller with only the viewer role, it reads "[redacted]".
+	Cause         *string `protobuf:"bytes,27,opt,name=cause,proto3,oneof" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -474,6 +488,20 @@ func (x *Operation) GetOutdated() uint64 {
 		return *x.Outdated
 	}
 	return 0
+}
+
+func (x *Operation) GetExcluded() uint32 {
+	if x != nil && x.Excluded != nil {
+		return *x.Excluded
+	}
+	return 0
+}
+
+func (x *Operation) GetCause() string {
+	if x != nil && x.Cause != nil {
+		return *x.Cause
+	}
+	return ""
 }
 
 // Canary retries one task, then one percent of the expected tasks (at most 1,000), then the rest. It stops if too many tasks of the first
@@ -1677,14 +1705,16 @@ var File_rpc_rowlockv1_operation_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\n" +
 	"\x1drpc/rowlockv1/operation.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xc3\x01\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xe4\x01\n" +
 	"\tSelection\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12.\n" +
 	"\x06states\x18\x03 \x03(\x0e2\x16.rowlock.v1.Task.StateR\x06states\x12\x14\n" +
 	"\x05where\x18\x04 \x01(\tR\x05where\x120\n" +
-	"\x11keep_dependencies\x18\x05 \x01(\bH\x00R\x10keepDependencies\x88\x01\x01B\x14\n" +
-	"\x12_keep_dependencies\"\xed\b\n" +
+	"\x11keep_dependencies\x18\x05 \x01(\bH\x00R\x10keepDependencies\x88\x01\x01\x12\x1f\n" +
+	"\vexclude_ids\x18\x06 \x03(\tR\n" +
+	"excludeIdsB\x14\n" +
+	"\x12_keep_dependencies\"\xc0\t\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x124\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1c.rowlock.v1.Operation.ActionR\x06action\x123\n" +
@@ -1713,7 +1743,9 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\rcanary_failed\x18\x16 \x01(\rR\fcanaryFailed\x120\n" +
 	"\x11dependency_failed\x18\x17 \x01(\x04H\x00R\x10dependencyFailed\x88\x01\x01\x12\x1e\n" +
 	"\bkey_held\x18\x18 \x01(\x04H\x01R\akeyHeld\x88\x01\x01\x12\x1f\n" +
-	"\boutdated\x18\x19 \x01(\x04H\x02R\boutdated\x88\x01\x01\"6\n" +
+	"\boutdated\x18\x19 \x01(\x04H\x02R\boutdated\x88\x01\x01\x12\x1f\n" +
+	"\bexcluded\x18\x1a \x01(\rH\x03R\bexcluded\x88\x01\x01\x12\x19\n" +
+	"\x05cause\x18\x1b \x01(\tH\x04R\x05cause\x88\x01\x01\"6\n" +
 	"\x06Action\x12\t\n" +
 	"\x05unset\x10\x00\x12\n" +
 	"\n" +
@@ -1730,7 +1762,9 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\astopped\x10\x05B\x14\n" +
 	"\x12_dependency_failedB\v\n" +
 	"\t_key_heldB\v\n" +
-	"\t_outdated\"u\n" +
+	"\t_outdatedB\v\n" +
+	"\t_excludedB\b\n" +
+	"\x06_cause\"u\n" +
 	"\x06Canary\x12!\n" +
 	"\fwait_seconds\x18\x01 \x01(\x01R\vwaitSeconds\x121\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\x01H\x00R\x10maxFailedPercent\x88\x01\x01B\x15\n" +
