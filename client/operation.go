@@ -96,6 +96,10 @@ type OperationInfo struct {
 	State     OperationState `json:"state"`
 	Message   string         `json:"message,omitempty"` // why it stopped, or why its canary tasks have not started
 	Expected  uint64         `json:"expected,omitempty"`
+	// Excluded is the number of tasks that were left out of the selection by ID, as in the dashboard.
+	Excluded int `json:"excluded,omitempty"`
+	// Cause is the error of one of the tasks, if the selection requires a fingerprint.
+	Cause string `json:"cause,omitempty"`
 	// Visited counts the tasks evaluated against the filter. Matched counts those that matched or
 	// could not be evaluated. Each matched task is Changed, Skipped because another request changed
 	// it first, Failed, or counted in DependencyFailed, KeyHeld or Outdated. Errors has the first ten

@@ -389,6 +389,8 @@ type MemberState struct {
 	Description
 	// Problem is the reason why the member is unreachable, or empty if it responds.
 	Problem string
+	// Unknown reports that the problem is only that the member has not been probed yet.
+	Unknown bool
 	// Replaced reports that the problem is ErrMemberReplaced.
 	Replaced bool
 	// Silent is how long the member has been unresponsive, or 0 if it responds.
@@ -417,6 +419,35 @@ func (n *Node) Members() ([]MemberState, error) {
 	return states, nil
 }
 
+// ProbedMembers is like Members, but first probes the members whose status is unknown, as it is just
+// after an election or a join. That takes up to two seconds.
+func (n *Node) ProbedMembers(ctx context.Context) ([]MemberState, error) {
+	for {
+		states, err := n.Members()
+		unknown := unknownServers(states)
+		if len(unknown) == 0 || n.peerMonitor.discoverer.Load() == nil {
+			return states, err
+		}
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		// The results are shared, so the caller's cancellation must not count as a member's failure.
+		n.peerMonitor.refresh(context.WithoutCancel(ctx), unknown)
+	}
+}
+
+func unknownServers(states []MemberState) (servers []raft.Server) {
+	for i := range states {
+		if m := &states[i]; m.Unknown {
+			servers = append(servers, raft.Server{
+				ID:      raft.ServerID(m.Member.ServerID),
+				Address: raft.ServerAddress(m.Member.Address),
+			})
+		}
+	}
+	return servers
+}
+
 func (n *Node) ownMemberState(member Member) MemberState {
 	description := n.Describe()
 	return MemberState{
@@ -438,6 +469,7 @@ func (n *Node) peerMemberState(member Member, lastIndex uint64) MemberState {
 	}
 	if status.err != nil {
 		state.Problem = status.err.Error()
+		state.Unknown = errors.Is(status.err, errNotPolled)
 		state.Replaced = errors.Is(status.err, ErrMemberReplaced)
 	}
 	return state

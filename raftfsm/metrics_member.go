@@ -38,7 +38,7 @@ func (c *memberCollector) Collect(ch chan<- prometheus.Metric) {
 	// because labels must be unique.
 	shown := map[string]bool{}
 	for _, m := range members {
-		if shown[m.Member.NodeID] {
+		if shown[m.Member.NodeID] || m.Unknown { // any value would call an unknown member either up or down
 			continue
 		}
 		shown[m.Member.NodeID] = true

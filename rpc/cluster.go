@@ -112,7 +112,7 @@ func viewMember(m raftfsm.Member) *pb.Member {
 
 // ListMembers returns the state of every member, sorted by node ID.
 func (s *clusterService) ListMembers(ctx context.Context, _ *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
-	list, err := s.node.Members()
+	list, err := s.node.ProbedMembers(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -51,7 +51,7 @@ func (c *Audited) apply(m *Machine) Result {
 	m.action = &c.Note
 	result := m.execute(c.Command)
 	m.action = nil
-	if result.Code == ResolveAgain {
+	if result.Code == ResolveAgain || (m.level >= levelUnauditedRaces && result.LostRace()) {
 		return result
 	}
 

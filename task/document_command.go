@@ -119,6 +119,12 @@ func (d *document) conflict() Result {
 	return Result{Items: []Item{item}}
 }
 
+// LostRace reports whether a change of a document found another revision than its proposer had read.
+// That is not the outcome of a request, because the proposer then reads the document again.
+func (r *Result) LostRace() bool {
+	return len(r.Items) == 1 && r.Items[0].Code == DocumentChanged
+}
+
 // isDocumentName reports whether name is valid for PutDocument.
 func isDocumentName(name string) bool {
 	if name == "" || len(name) > maxDocumentName {

@@ -42,6 +42,14 @@ func (t ETag) Refuses(current, result ETag) bool {
 	return !t.Matches(current) && result != current
 }
 
+// Refusal returns the code of a write that the condition t refuses.
+func (t ETag) Refusal() Code {
+	if t == NoETag {
+		return AlreadyExists
+	}
+	return DocumentChanged
+}
+
 // level returns the lowest feature level that supports the condition t.
 func (t ETag) level() uint32 {
 	if t != AnyETag {

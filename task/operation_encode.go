@@ -6,7 +6,8 @@ import "github.com/rowlock/rowlock/task/internal/wire"
 // package wire. operation_command.go declares the commands and documents their fields.
 
 // append encodes the plan's fields in the order of their declaration. StartOperation and the
-// operation's record in the state file share this format. KeepDependencies is in their tails.
+// operation's record in the state file share this format. The fields from KeepDependencies on
+// are in their tails.
 func (p *OperationPlan) append(b []byte) []byte {
 	b = append(b, byte(p.Action))
 	b = wire.AppendBytes(b, p.Queue)
@@ -62,6 +63,36 @@ func (c *StartOperation) encode(b []byte) []byte {
 func (c *StartOperation) decode(r *reader) {
 	c.Plan.read(r)
 	c.Team = Team(r.owner())
+}
+
+// The tags of StartOperation that follow tagKeepDependencies.
+const (
+	tagPlanExclude = iota + tagKeepDependencies + 1
+	tagPlanCause
+)
+
+func (c *StartOperation) appendTags(b []byte) []byte {
+	b = appendKeepTag(b, c.Plan.KeepDependencies)
+	if len(c.Plan.Exclude) > 0 {
+		b = append(b, tagPlanExclude)
+		b = appendIDs(b, c.Plan.Exclude)
+	}
+	if c.Plan.Cause != "" {
+		b = append(b, tagPlanCause)
+		b = wire.AppendBytes(b, c.Plan.Cause)
+	}
+	return b
+}
+
+func (c *StartOperation) readTag(tag byte, r *reader) {
+	switch tag {
+	case tagPlanExclude:
+		c.Plan.Exclude = r.ids()
+	case tagPlanCause:
+		c.Plan.Cause = r.Text()
+	default:
+		c.Plan.KeepDependencies = r.keepTag(tag)
+	}
 }
 
 // encode writes Queue and Sequence only for finished tasks, because an ID locates a live task.

@@ -41,6 +41,8 @@ const (
 	tagDependencyFailed = iota + 1 // Guarded.DependencyFailed; present if KeepDependencies is set
 	tagKeysGuarded                 // Guarded.KeyHeld and Guarded.KeyOutdated; requires levelKeyGuard
 	tagTrials                      // a Trial for each canary task; present if HasTrials is set
+	tagExcluded                    // Excluded and Exclude; requires LevelSelections
+	tagCause                       // requires LevelSelections
 )
 
 func (o *operation) appendTags(b []byte) []byte {
@@ -60,6 +62,15 @@ func (o *operation) appendTags(b []byte) []byte {
 			b = append(b, trial.Failures)
 			b = append(b, byte(trial.Verdict))
 		}
+	}
+	if o.Excluded > 0 {
+		b = append(b, tagExcluded)
+		b = wire.AppendUint(b, uint64(o.Excluded))
+		b = appendIDs(b, o.Exclude)
+	}
+	if o.Cause != "" {
+		b = append(b, tagCause)
+		b = wire.AppendBytes(b, o.Cause)
 	}
 	return b
 }
@@ -83,6 +94,11 @@ func (o *operation) readTag(tag byte, r *reader) {
 				Verdict:  Verdict(r.ByteMax(byte(TrialFailed))),
 			})
 		}
+	case tagExcluded:
+		o.Excluded = r.Uint32()
+		o.Exclude = r.ids()
+	case tagCause:
+		o.Cause = strings.Clone(r.Text())
 	default:
 		r.Fail()
 	}

@@ -9,6 +9,7 @@ import (
 func (o *operation) view() Operation {
 	view := o.Operation
 	view.States = slices.Clone(o.States)
+	view.Exclude = slices.Clone(o.Exclude)
 	view.Errors = slices.Clone(o.Errors)
 	view.Canary = slices.Clone(o.Canary)
 	view.CanarySetbacks = slices.Clone(o.CanarySetbacks)

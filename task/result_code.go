@@ -124,6 +124,8 @@ const (
 	SignalReceived
 	// KeyOutdated refuses to retry a task whose unique key a later task has taken with a newer payload.
 	KeyOutdated
+	// AlreadyExists refuses a write whose condition is NoETag, because the object exists.
+	AlreadyExists
 
 	codeCount
 )
@@ -164,6 +166,7 @@ var codeTexts = [codeCount]string{
 	ScheduleEnded:     "the schedule had ended before the tick fired",
 	RequestIDUsed:     "the request ID was already used for tasks of other kinds: put the kind in the ID",
 	DocumentChanged:   "it was modified concurrently: read it again and retry",
+	AlreadyExists:     "it already exists: choose another name, or change the existing one",
 	QueueInUse: "the queue has unfinished tasks or is another queue's dead letter queue: " +
 		"purge it, cancel its tasks and delete its dead letters; if a purge is in progress, wait for it to finish",
 

@@ -29,7 +29,7 @@ var fieldFlags = map[string][]string{
 	// Schedules.
 	"expression": {"cron", "every"}, "time_zone": {"zone"}, "jitter_seconds": {"jitter"}, "start_at": {"start"}, "end_at": {"end"},
 	"misfire.policy": {"misfire"}, "misfire.catch_up_ticks": {"catch-up"}, "misfire.grace_seconds": {"grace"}, "overlap": {"overlap"},
-	"deadline_seconds": {"deadline"},
+	"deadline_seconds": {"deadline"}, "expression.except": {"except", "cron"},
 
 	"workflow": {"workflow"}, "batch": {"batch"}, "history_ticks": {"history"}, "max_runs": {"max-runs"}, "max_failures": {"max-failures"}, "from": {"from"}, "to": {"to"}, "max_ticks": {"max"},
 	// Lists, selections and operations.

@@ -3,6 +3,8 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,6 +46,17 @@ type AlertCause struct {
 	Verdict   string     `json:"verdict,omitempty"`
 	Reason    string     `json:"reason,omitempty"`
 	TaskID    string     `json:"task_id,omitempty"`
+
+	Current *AlertReading `json:"current,omitempty"`
+}
+
+// AlertReading is the latest measurement of a cause.
+type AlertReading struct {
+	Value   float64    `json:"value"`
+	Verdict string     `json:"verdict,omitempty"`
+	Reason  string     `json:"reason,omitempty"`
+	TaskID  string     `json:"task_id,omitempty"`
+	At      *time.Time `json:"at,omitempty"`
 }
 
 // NewAlert converts an alert from the API.
@@ -83,45 +96,83 @@ func (a *Alert) when() string {
 func (a *Alert) state() string {
 	var parts []string
 	if len(a.Causes) > 0 {
-		parts = append(parts, "fires: "+causeNames(a.Causes))
+		parts = append(parts, "fires: "+causeList(a.Causes, (*AlertCause).withValue))
 	}
 	if len(a.EndedCauses) > 0 {
 		label := "ended, resolution pending: "
 		if a.Problem != "" {
 			label = "ended, not delivered: "
 		}
-		parts = append(parts, label+causeNames(a.EndedCauses))
+		parts = append(parts, label+causeList(a.EndedCauses, (*AlertCause).name))
 	}
 	return cmp.Or(strings.Join(parts, "; "), "quiet")
 }
 
-func causeNames(causes []AlertCause) string {
-	var queues []string
-	for _, c := range causes {
-		name := c.Queue
-		switch {
-		case c.Schedule != "":
-			name = "schedule " + c.Schedule
-		case c.Condition == "damaged":
-			name = "the files of " + c.Member
-		case c.Member != "":
-			name = "the clock of " + c.Member
-		case c.Condition == "backup":
-			name = "the backups"
-		case c.Condition == "archive":
-			name = "the log archive"
-		case c.Condition == "omitted" && c.Queue != "":
-			name = fmt.Sprintf("%.0f more in %s", c.Value, c.Queue)
-		case c.Condition == "omitted":
-			name = fmt.Sprintf("%.0f more", c.Value)
-		case name == "":
-			name = "the cluster's time"
-		}
-		if len(queues) == 0 || c.Condition == "omitted" || queues[len(queues)-1] != name {
-			queues = append(queues, name)
-		}
+// causeList describes causes, and omits repetitions.
+func causeList(causes []AlertCause, describe func(*AlertCause) string) string {
+	texts := make([]string, len(causes))
+	for i := range causes {
+		texts[i] = describe(&causes[i])
 	}
-	return strings.Join(queues, ", ")
+	return strings.Join(slices.Compact(texts), ", ")
+}
+
+// name says what a cause is about.
+func (c *AlertCause) name() string {
+	switch {
+	case c.Schedule != "":
+		return "schedule " + c.Schedule
+	case c.Condition == "damaged":
+		return "the files of " + c.Member
+	case c.Member != "":
+		return "the clock of " + c.Member
+	case c.Condition == "backup":
+		return "the backups"
+	case c.Condition == "archive":
+		return "the log archive"
+	case c.Condition == "omitted" && c.Queue != "":
+		return fmt.Sprintf("%.0f more in %s", c.Value, c.Queue)
+	case c.Condition == "omitted":
+		return fmt.Sprintf("%.0f more", c.Value)
+	}
+	return cmp.Or(c.Queue, "the cluster's time")
+}
+
+// withValue returns the name of a firing cause and its present value.
+func (c *AlertCause) withValue() string {
+	switch {
+	case c.Condition == "omitted" || c.Condition == "damaged": // the name says it all
+		return c.name()
+	case c.Current == nil:
+		return c.name() + " (present value unknown)"
+	}
+	return c.name() + " (" + c.Current.describe(c.Condition) + ")"
+}
+
+// describe returns the value of a condition, with its unit.
+func (r *AlertReading) describe(condition string) string {
+	span := Span(time.Duration(math.Abs(r.Value) * float64(time.Second)))
+	switch condition {
+	case "failure_rate":
+		return fmt.Sprintf("%.3g %% fail", 100*r.Value)
+	case "dead_letters":
+		return Count(int(r.Value), "dead letter")
+	case "age_seconds":
+		return "a task has waited " + span
+	case "failing_seconds":
+		return "failing for " + span
+	case "hung_seconds":
+		return "hung for " + span
+	case "breaker_open_seconds":
+		return "a breaker is open for " + span
+	case "failed_batch_seconds":
+		return "a batch failed " + span + " ago"
+	case "clock_offset_seconds":
+		return "off by " + span
+	case "time_ahead_seconds":
+		return "ahead by " + span
+	}
+	return cmp.Or(r.Verdict, fmt.Sprint(r.Value))
 }
 
 // Table adds the alert's details to table.

@@ -154,6 +154,20 @@ func equalGrants(a, b []Grant) bool {
 // ErrNone means that no record has the given name.
 var ErrNone = errors.New("no token with that name")
 
+// Create stores a new record. If its name is in use, it returns the record that has the name instead.
+func Create(ctx context.Context, n node.Writer, r *Record) (existing *Record, err error) {
+	for {
+		var stored Record
+		if err := View(ctx, n, r.Name, &stored); !errors.Is(err, ErrNone) {
+			return &stored, err
+		}
+		err := Put(ctx, n, r, task.NoRevision)
+		if !errors.Is(err, task.DocumentChanged) || ctx.Err() != nil {
+			return nil, err
+		}
+	}
+}
+
 // Change reads a record, applies change to it and writes it back. It starts over if the record was
 // modified concurrently.
 func Change(ctx context.Context, n node.Writer, name string, change func(*Record) error) error {
@@ -226,7 +240,7 @@ func Remove(ctx context.Context, n node.Writer, name string, condition task.ETag
 			return nil, err
 		}
 		if !condition.Matches(r.ETag()) {
-			return nil, task.DocumentChanged
+			return nil, condition.Refusal()
 		}
 
 		// Without a condition, a holder that keeps changing the record cannot delay its revocation.

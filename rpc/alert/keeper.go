@@ -76,6 +76,8 @@ type Keeper struct {
 	// record. It is reset when leadership is lost.
 	overflows map[string]*overflow
 
+	readings readings
+
 	openMu sync.Mutex // guards openIncidents
 	// openIncidents has copies of the alerts that may have open incidents, so that the next Look can
 	// resolve the incidents even if the alert has been deleted. It is dropped when leadership is
@@ -118,6 +120,7 @@ func (k *Keeper) Look(ctx context.Context) {
 	})
 	if len(documents)+len(open) == 0 {
 		k.samples = nil
+		k.readings.keepOnly(nil)
 		return
 	}
 
@@ -128,12 +131,14 @@ func (k *Keeper) Look(ctx context.Context) {
 	if !k.node.Serving() {
 		k.lastHeld = nil
 		k.overflows = nil
+		k.readings.keepOnly(nil)
 		return
 	}
 
 	k.lookAtSchedules(ctx, documents)
 	k.lookAtBackups(ctx)
 	records := k.loadRecords(documents, now)
+	k.readings.keepOnly(records)
 	k.lookAtWarnings(ctx, records, queues)
 
 	// Resolve the incidents of deleted or changed alerts before processAlert runs. An alert that was
@@ -221,6 +226,7 @@ func (k *Keeper) processAlert(
 	record.Checked = max(record.Checked, k.problemsReadAt)
 	found, recounted := k.overflows[record.Name].admit(record, found, now.UnixMicro())
 	record.announce(found, now)
+	k.readings.set(record.Name, slices.Clone(found), now)
 
 	// Compare them with the stored causes. A change gets a new notification ID. Otherwise, a
 	// notification that is still undelivered is retried with the same ID.

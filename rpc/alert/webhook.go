@@ -253,7 +253,7 @@ func (r *Record) send(ctx context.Context, sender *sender, notification *message
 
 	response, err := sender.do(request, notification.ID, body)
 	if err != nil {
-		return outbound.WithoutURL(err)
+		return outbound.Plain(err, sendTimeout)
 	}
 	defer response.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(response.Body, 64<<10))

@@ -90,6 +90,7 @@ var statusByCode = map[task.Code]codeReason{
 	task.BeingPurged:       {codes.FailedPrecondition, "being_purged"},
 	task.QueueInUse:        {codes.FailedPrecondition, "queue_in_use"},
 	task.DocumentChanged:   {codes.FailedPrecondition, "changed_meanwhile"},
+	task.AlreadyExists:     {codes.FailedPrecondition, "changed_meanwhile"},
 	task.DocumentsFull:     {codes.ResourceExhausted, "documents_full"},
 	task.JournalFull:       {codes.ResourceExhausted, "journal_full"},
 	task.SignalTooLate:     {codes.FailedPrecondition, "signal_too_late"},

@@ -79,9 +79,15 @@ func audited(ctx context.Context, cs []task.Command, done func([]task.Result, er
 	if !ok {
 		return cs, done
 	}
-	a.recorded.Store(true)
+	wasRecorded := a.recorded.Swap(true)
 	if len(cs) == 1 {
-		return []task.Command{&task.Audited{Note: a.NoteOf(cs...), Command: cs[0]}}, done
+		single := &task.Audited{Note: a.NoteOf(cs...), Command: cs[0]}
+		return []task.Command{single}, func(results []task.Result, err error) {
+			if len(results) == 1 && results[0].LostRace() { // the request's outcome has yet to be recorded
+				a.recorded.Store(wasRecorded)
+			}
+			done(results, err)
+		}
 	}
 	group := &task.AuditGroup{Note: a.NoteOf(cs...), Commands: uint32(len(cs))}
 	return append([]task.Command{group}, cs...), func(results []task.Result, err error) { done(results[min(1, len(results)):], err) }

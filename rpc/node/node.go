@@ -125,6 +125,7 @@ type Follower interface {
 type Roster interface {
 	Describe() raftfsm.Description
 	Members() ([]raftfsm.MemberState, error)
+	ProbedMembers(ctx context.Context) ([]raftfsm.MemberState, error)
 }
 
 // Membership changes the cluster's members and their roles.

@@ -21,6 +21,8 @@ import (
 const (
 	// exceptWord starts a line of excluded dates.
 	exceptWord = "except"
+	// exceptField names those lines in a FieldError. Forms and flags take them apart from the times.
+	exceptField = "expression." + exceptWord
 	// anyYear starts a date that is excluded every year.
 	anyYear = "*-"
 	// leapYear represents "every year" in yearly ranges, because it contains every possible date.
@@ -87,13 +89,13 @@ func (x *exclusions) addLine(line string) error {
 	words := strings.FieldsFunc(dashes.Replace(line), isSeparator)
 	items := words[1:] // without exceptWord
 	if len(items) == 0 {
-		return fieldErrorf("expression", "has no dates after %q", exceptWord)
+		return fieldErrorf(exceptField, "has no dates")
 	}
 
 	for _, item := range items {
 		dates, err := parseDateRange(item)
 		if err != nil {
-			return fieldErrorf("expression", "excludes %.40q: %v", item, err)
+			return fieldErrorf(exceptField, "has %.40q: %v", item, err)
 		}
 		x.add(dates)
 	}

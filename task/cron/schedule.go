@@ -25,7 +25,7 @@ type Spec struct {
 
 // FieldError reports which field of a Spec is invalid and how to fix it.
 type FieldError struct {
-	Field   string // expression, time_zone, jitter, start or end
+	Field   string // expression, expression.except, time_zone, jitter, start or end
 	Problem string
 	// NeverFires is set if the expression is well formed, but matches no day.
 	NeverFires bool

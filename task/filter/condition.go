@@ -73,6 +73,8 @@ type conditions struct {
 	inRecord [][]byte     // byte strings that the record of every matching finished task contains
 	quoted   []quotedText // strings that the payload of every matching task contains
 
+	oneCause bool // a term requires one fingerprint
+
 	// bySort is the whole expression, for tasks of which only the task.Sort is known.
 	bySort condition
 }
@@ -98,6 +100,7 @@ func conditionsOf(e ast.Expr, long bool, constants patterns) conditions {
 		compiled, ok := p.condition(term)
 		c.addRequiredBytes(term)
 		c.batch = cmp.Or(c.batch, batchOf(term))
+		c.oneCause = c.oneCause || requiresFingerprint(term)
 		if !ok {
 			c.complete = false
 			continue
@@ -590,6 +593,12 @@ func batchOf(e ast.Expr) task.ID {
 	}
 	id, _ := task.ParseID(text) // 0 if it is not an ID
 	return id
+}
+
+// requiresFingerprint reports whether e is a term such as fingerprint == "5c8e0b1f2a9d7e34".
+func requiresFingerprint(e ast.Expr) bool {
+	operand, _, ok := equality(e)
+	return ok && isField(operand, fingerprintField)
 }
 
 // labelKey returns the key in labels.key or labels["key"].

@@ -102,6 +102,9 @@ func (f *Filter) Batch() task.ID {
 	return f.conditions.batch
 }
 
+// HasOneCause reports whether the expression requires one fingerprint of every matching task.
+func (f *Filter) HasOneCause() bool { return !f.All() && f.conditions.oneCause }
+
 // compile implements Compile if strict is set, and otherwise Stored.
 func compile(text string, strict bool) (*Filter, error) {
 	filter := &Filter{text: text}

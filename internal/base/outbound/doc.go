@@ -7,6 +7,7 @@
 //   - Credentials signs requests and adds headers, from files that may be rotated.
 //   - Watchdog is the same stall timeout for other protocols.
 //   - Connect retries the first connection to a service.
+//   - Plain describes a failed request to the person who configured it.
 //   - Outage logs failures without flooding the log.
 //
 // Only the caller knows whether a request is idempotent, so Transport does not retry.

@@ -221,6 +221,10 @@ func (r *Runner) filterOf(op *task.Operation) (*filter.Filter, error) {
 	if err != nil {
 		return nil, err
 	}
+	compiled, err = compiled.Without(op.Exclude)
+	if err != nil {
+		return nil, err
+	}
 	r.filters[op.ID] = compiled
 	return compiled, nil
 }

@@ -28,7 +28,12 @@ type policy struct {
 	longLived bool
 }
 
-const tiny, small = 4 << 10, 64 << 10
+const (
+	tiny  = 4 << 10
+	small = 64 << 10
+	// selectionSize has room for a filter and the longest list of excluded tasks.
+	selectionSize = 256 << 10
+)
 
 func policyOf(d protoreflect.MessageDescriptor) policy {
 	switch d.ParentFile().Package() {
@@ -50,7 +55,10 @@ func policyOf(d protoreflect.MessageDescriptor) policy {
 	case "WatchRequest":
 		return policy{maxSize: small, longLived: true}
 	}
-	if d.Fields().ByName("where") != nil || d.Fields().ByName("selection") != nil {
+	if d.Fields().ByName("selection") != nil {
+		return policy{maxSize: selectionSize}
+	}
+	if d.Fields().ByName("where") != nil {
 		return policy{maxSize: small}
 	}
 	return policy{}

@@ -50,6 +50,9 @@ func (s *Service) StartOperation(ctx context.Context, req *pb.StartOperationRequ
 			return nil, err
 		}
 	}
+	if plan.Cause, err = s.cause(ctx, sel); err != nil {
+		return nil, err
+	}
 	start := &task.StartOperation{Plan: plan, Team: access.From(ctx).TeamIn(plan.Queue)}
 	res, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), start), false)
 	if err != nil {
@@ -217,7 +220,7 @@ const (
 
 func operationPlan(sel *selection, req *pb.StartOperationRequest) (plan task.OperationPlan, err error) {
 	plan = task.OperationPlan{
-		Action: sel.action, Queue: sel.queue, Kind: sel.kind, States: sel.states, Filter: sel.where,
+		Action: sel.action, Queue: sel.queue, Kind: sel.kind, States: sel.states, Filter: sel.where, Exclude: sel.exclude,
 		Name: req.GetName(), Expected: req.GetExpected(), Rate: req.GetRate(), KeepDependencies: sel.action == task.OperationRetry,
 	}
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
@@ -298,6 +301,12 @@ func View(op *task.Operation) *pb.Operation {
 	}
 	for _, st := range op.States {
 		out.Selection.States = append(out.Selection.States, message.States[st])
+	}
+	if op.Excluded > 0 {
+		out.Excluded = new(op.Excluded)
+	}
+	if op.Cause != "" {
+		out.Cause = new(op.Cause)
 	}
 	if op.KeepDependencies {
 		out.Selection.KeepDependencies = new(true)

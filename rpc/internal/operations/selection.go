@@ -20,7 +20,8 @@ type selection struct {
 	within      []string // the queues that the caller may search; nil means all
 	states      []task.State
 	where       string         // the caller's, narrowed to failed tasks for a retry without states
-	filter      *filter.Filter // see filter.OfPlan
+	exclude     []task.ID      // sorted, without duplicates
+	filter      *filter.Filter // see filter.OfPlan; it also applies exclude
 }
 
 // setStates validates and sets the selected states. The default is all live states that the action
@@ -74,9 +75,16 @@ func newSelection(action pb.Operation_Action, in *pb.Selection) (*selection, err
 	if err := s.setStates(in.GetStates()); err != nil {
 		return nil, err
 	}
-	var err error
-	if s.filter, err = search.Compile("selection.where", s.where); err != nil {
+	if err := s.setFilter(in); err != nil {
 		return nil, err
+	}
+	return s, s.setExcluded(in.GetExcludeIds())
+}
+
+// setFilter compiles the filter that the operation will evaluate.
+func (s *selection) setFilter(in *pb.Selection) (err error) {
+	if s.filter, err = search.Compile("selection.where", s.where); err != nil {
+		return err
 	}
 	if s.action == task.OperationRetry && len(in.GetStates()) == 0 && !isFailedOnly(s.where) {
 		s.where = filter.FailedOnly(s.where)
@@ -84,7 +92,19 @@ func newSelection(action pb.Operation_Action, in *pb.Selection) (*selection, err
 	if text := filter.OfPlan(&task.OperationPlan{Action: s.action, States: s.states, Filter: s.where}); text != in.GetWhere() {
 		s.filter, err = filter.Stored(text)
 	}
-	return s, err
+	return err
+}
+
+// setExcluded takes tasks out of the selection.
+func (s *selection) setExcluded(texts []string) error {
+	ids, err := message.TaskIDs("selection.", "exclude_ids", texts, task.MaxExcluded)
+	if err != nil {
+		return err
+	}
+	slices.Sort(ids)
+	s.exclude = slices.Compact(ids)
+	s.filter, err = s.filter.Without(s.exclude)
+	return err
 }
 
 // isFailedOnly reports whether where is a result of filter.FailedOnly. Clients start a retry with

@@ -74,6 +74,8 @@ func queuesOf(message proto.Message) (queues []string, named bool) {
 		queues = append(queues, m.GetQueue())
 	case *pb.Selection:
 		queues = append(queues, cmp.Or(m.GetQueue(), AllQueues))
+	case *pb.Operation:
+		queues = append(queues, cmp.Or(m.GetSelection().GetQueue(), AllQueues))
 	case *pb.WorkerOutcomes:
 		queues = append(queues, m.GetLastFailedQueue())
 	case *pb.Worker:
@@ -131,6 +133,10 @@ func removeContents(message proto.Message) {
 		hide(&m.PausedReason)
 	case *pb.Selection: // a filter can quote payload values
 		hide(&m.Where)
+	case *pb.Operation:
+		if m.Cause != nil {
+			hide(m.Cause)
+		}
 	}
 }
 

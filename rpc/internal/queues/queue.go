@@ -164,7 +164,7 @@ func (s *Service) preview(ctx context.Context, cmd *task.SetQueue) (*pb.SetQueue
 		return nil, err
 	}
 	if cmd.Overwrites(queue.Settings) {
-		return nil, task.DocumentChanged
+		return nil, cmd.If.Refusal()
 	}
 
 	cmd.CopyTo(&queue.Settings)

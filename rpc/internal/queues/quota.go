@@ -89,7 +89,7 @@ func (s *QuotaService) changed(ctx context.Context, req *pb.SetQuotaRequest) (qu
 		return quota, err
 	}
 	if condition.Refuses(current, quota.ETag()) {
-		return quota, task.DocumentChanged
+		return quota, condition.Refusal()
 	}
 	return quota, nil
 }
@@ -243,7 +243,7 @@ func (s *QuotaService) DeleteQuota(ctx context.Context, req *pb.DeleteQuotaReque
 			case !exists:
 				return errNoQuota(req.GetPattern())
 			case !condition.Matches(quota.ETag()):
-				return task.DocumentChanged
+				return condition.Refusal()
 			default:
 				remove.If = quota.Revision
 			}

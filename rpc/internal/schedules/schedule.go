@@ -122,7 +122,7 @@ func (s *Service) preview(
 		previewed.Runs, previewed.Ended = state.ProgressAfter(cmd)
 	})
 	if overwrites {
-		return nil, task.DocumentChanged
+		return nil, cmd.If.Refusal()
 	}
 	if previewed.Ended != task.NotEnded {
 		previewed.Next = 0

@@ -40,6 +40,7 @@ type taskSearch struct {
 	phases       [][]task.State
 	phase        int
 	since, until task.Time
+	ids          []task.ID // if any, the only tasks to consider, newest first
 }
 
 // SearchTasks returns the matches that it finds within searchPageTime.
@@ -59,7 +60,27 @@ func (s *Service) SearchTasks(ctx context.Context, req *pb.SearchTasksRequest) (
 	}); err != nil {
 		return nil, err
 	}
+
 	p := &taskPage{listing: q.listing, until: search.Until(ctx), yield: time.Now().Add(searchPageTime), preview: int(req.GetPayloadPreviewBytes())}
+	read := q.scan
+	if len(q.ids) > 0 {
+		read = q.readByID
+	}
+	if out.Visited, err = read(ctx, s.node, p); err != nil {
+		return nil, err
+	}
+	out.Tasks = p.tasks
+	out.NextCursor = p.next
+	if !p.omit && p.preview == 0 {
+		if err := addJournals(ctx, s.node, out.GetTasks()...); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// scan fills a page from the phases that remain.
+func (q *taskSearch) scan(ctx context.Context, n node.Reader, p *taskPage) (visited uint64, err error) {
 	p.finishedSince = q.since
 	p.finishedUntil = q.until
 	for phase := q.phase; phase < len(q.phases) && p.next == ""; phase++ {
@@ -71,26 +92,19 @@ func (s *Service) SearchTasks(ctx context.Context, req *pb.SearchTasksRequest) (
 		}
 		switch {
 		case len(p.states) == 0:
-		case out.Visited > 0 && p.full():
+		case visited > 0 && p.full():
 			p.next = p.at.String()
 		case p.states[0].Finished():
-			err = p.readNewest(ctx, s.node, true)
+			err = p.readNewest(ctx, n, true)
 		default:
-			err = p.readWhere(ctx, s.node, true)
+			err = p.readWhere(ctx, n, true)
 		}
 		if err != nil {
-			return nil, err
+			return 0, err
 		}
-		out.Visited += uint64(p.seen + p.skipped)
+		visited += uint64(p.seen + p.skipped)
 	}
-	out.Tasks = p.tasks
-	out.NextCursor = p.next
-	if !p.omit && p.preview == 0 {
-		if err := addJournals(ctx, s.node, out.GetTasks()...); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
+	return visited, nil
 }
 
 func newTaskSearch(req *pb.SearchTasksRequest) (*taskSearch, error) {
@@ -134,9 +148,13 @@ func newTaskSearch(req *pb.SearchTasksRequest) (*taskSearch, error) {
 	for i := range q.phases {
 		q.phases[i] = slices.DeleteFunc(q.phases[i], func(st task.State) bool { return len(q.states) > 0 && !slices.Contains(q.states, st) })
 	}
+	if q.ids, err = searchedIDs(req.GetIds()); err != nil {
+		return nil, err
+	}
 	// The hash omits the time range, so that a cursor stays valid for a range that is relative to
 	// now.
-	query := page.Hash(slices.Concat(q.phases...), q.queue, q.kind, text, req.GetWhere(), strconv.Itoa(len(q.phases)))
+	words := []string{q.queue, q.kind, text, req.GetWhere(), strconv.Itoa(len(q.phases))}
+	query := page.Hash(slices.Concat(q.phases...), append(words, req.GetIds()...)...)
 	for q.phase = range q.phases {
 		if q.at, err = page.Parse(req.GetCursor(), page.Search+byte(q.phase), query); err == nil {
 			break
@@ -157,6 +175,9 @@ func searchBound(field string, t *timestamppb.Timestamp) (time.Time, error) {
 
 // total estimates how many tasks the whole search visits.
 func (q *taskSearch) total(v *raftfsm.View) (n uint64) {
+	if len(q.ids) > 0 {
+		return uint64(len(q.ids))
+	}
 	for _, states := range q.phases {
 		switch {
 		case len(states) == 0:
