@@ -58,6 +58,8 @@ large() {
 lists() { "$rowlock" task list --queue "$queue" -o json; }
 loads() { "$rowlock" enqueue "$queue" --from-file - >/dev/null; }
 imports() { "$rowlock" backup import "$BENCH_EXPORTS/$queue" --yes >/dev/null; }
+apply() { "$rowlock" apply -f "$BENCH_EXPORTS/$queue" >/dev/null; }
+apply_unchanged() { apply; }
 relay() { "$rowlock" outbox --dsn "$BENCH_DATABASE" --once >/dev/null; }
 exec_worker() { "$rowlock" worker --queues "$queue" --until-empty --exec cat; }
 http_worker() { "$rowlock" worker --queues "$queue" --until-empty --http "$BENCH_ENDPOINT"; }

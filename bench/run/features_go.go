@@ -191,6 +191,10 @@ func (p *goProgram) do(ctx context.Context, run *featureRun) (int, error) {
 		return 0, err
 	case "outbox":
 		return 0, p.outbox(ctx, run.size)
+	case "apply":
+		return 0, p.putSchedules(ctx, run)
+	case "apply_unchanged":
+		return 0, p.listSchedules(ctx, run)
 	case "large":
 		items, err := resultOf[lineItems](ctx, p.client, newRecords(run.size))
 		return items.sum(), err
