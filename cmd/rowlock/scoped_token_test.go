@@ -72,7 +72,7 @@ func TestApplyWithoutTheAdminRole(t *testing.T) {
 	}
 
 	write(t, "shop.yaml", "owner: shop\nqueues: [{name: mail, max_running: 2}]\n")
-	if _, _, stderr := as("operator", "apply -f shop.yaml --dry-run"); !strings.Contains(stderr, "alerts were neither checked nor pruned") {
+	if _, _, stderr := as("operator", "apply -f shop.yaml --dry-run"); !strings.Contains(stderr, "alerts were not checked") {
 		t.Errorf("the dry run does not mention the alerts: %s", stderr)
 	}
 	if code, _, stderr := as("operator", "apply -f shop.yaml --prune --yes"); code != cli.ExitRefused {
@@ -80,6 +80,15 @@ func TestApplyWithoutTheAdminRole(t *testing.T) {
 	}
 	if _, stdout, _ := as("token", "export shop"); !strings.Contains(stdout, `"max_running": 1`) {
 		t.Errorf("the refused apply has changed the queue:\n%s", stdout)
+	}
+
+	// Without the quota, only an alert could remain, which the operator cannot know.
+	as("token", "quota delete mail --yes")
+	if code, _, stderr := as("operator", "apply -f shop.yaml --prune --yes"); code != cli.ExitRefused || !strings.Contains(stderr, "admin role") {
+		t.Errorf("pruning without seeing the alerts: exit code %d: %s", code, stderr)
+	}
+	if code, _, stderr := as("operator", "apply -f shop.yaml"); code != cli.ExitDone {
+		t.Errorf("applying without pruning: exit code %d: %s", code, stderr)
 	}
 }
 

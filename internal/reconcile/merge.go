@@ -66,15 +66,15 @@ func (m merger) merge() merged {
 
 // verdict decides a field in which the file and the cluster differ.
 func (m merger) verdict(name string) Verdict {
+	if verdict, kept := m.keepsPause(name); kept {
+		return verdict
+	}
 	fileChanged := digest(m.file[name]) != m.declared[name]
 	clusterChanged := digest(m.cluster[name]) != m.declared[name]
 	isStated := slices.Contains(m.stated, name)
-	undoesPause := name == fieldPaused && m.file[name] == "" && !m.ownsPause
 
 	switch {
-	case undoesPause && isStated:
-		return Drift
-	case !isStated && (clusterChanged || undoesPause || outlivesFile(name)):
+	case !isStated && (clusterChanged || outlivesFile(name)):
 		return Unstated
 	case !clusterChanged, m.force:
 		return Change
@@ -82,6 +82,18 @@ func (m merger) verdict(name string) Verdict {
 		return Conflict
 	}
 	return Drift
+}
+
+// keepsPause is the rule on pauses: a file ends only a pause that it owns. It reports whether a field in
+// which the file and the cluster differ is such a pause, and returns its verdict.
+func (m merger) keepsPause(name string) (verdict Verdict, kept bool) {
+	if name != fieldPaused || m.file[name] != "" || m.ownsPause {
+		return "", false
+	}
+	if slices.Contains(m.stated, name) {
+		return Drift, true
+	}
+	return Unstated, true
 }
 
 // digests returns the declaration of the file's fields. It records what the file states even where
@@ -105,16 +117,13 @@ func (m merger) digests() map[string]string {
 // stated before. The file wins, except that it never resumes a schedule. The declaration of an owner
 // stays as it is, as after any other edit.
 func (m merger) replace() merged {
+	m.ownsPause = false // the pause belongs to the owner's file
 	result := merged{values: maps.Clone(m.file), digests: m.declared, verdicts: map[string]Verdict{}}
 	for _, name := range m.file.differing(m.cluster) {
 		result.verdicts[name] = Change
-	}
-
-	if m.cluster[fieldPaused] != "" && m.file[fieldPaused] == "" {
-		result.values[fieldPaused] = m.cluster[fieldPaused]
-		result.verdicts[fieldPaused] = Unstated
-		if slices.Contains(m.stated, fieldPaused) {
-			result.verdicts[fieldPaused] = Drift
+		if verdict, kept := m.keepsPause(name); kept {
+			result.verdicts[name] = verdict
+			result.values[name] = m.cluster[name]
 		}
 	}
 	return result

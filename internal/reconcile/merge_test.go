@@ -68,6 +68,17 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+// TestReplaceEndsNoPause includes the pause of an owner's file, which a file without an owner does not own.
+func TestReplaceEndsNoPause(t *testing.T) {
+	for file, want := range map[string]Verdict{"": Drift, omitted: Unstated} {
+		m := mergerOf(fieldPaused, "true", file, "true", true /* force */)
+		m.ownsPause = true
+		if got := m.replace(); got.verdicts[fieldPaused] != want || got.values[fieldPaused] != "true" {
+			t.Errorf("file %q: got %+v, want %q and the pause", file, got, want)
+		}
+	}
+}
+
 // TestDeploysNeverUndoAnEdit plays deploys and edits of one field. A deploy may change the value only if
 // the file has changed it, and a repeated deploy must change nothing.
 func TestDeploysNeverUndoAnEdit(t *testing.T) {

@@ -29,7 +29,8 @@ type Plan struct {
 	// Steps has one step for each entry, in the order of the files, and then those for the objects that
 	// are no longer declared.
 	Steps []*Step
-	// AlertsUnread means that the caller may not list alerts, so the plan can neither prune nor report any.
+	// AlertsUnread means that the caller may not list alerts, so the plan reports none that the files
+	// no longer declare.
 	AlertsUnread bool
 
 	cluster *Cluster
@@ -57,10 +58,17 @@ func (c *Cluster) Plan(ctx context.Context, files []clusterfile.File, options Op
 			return nil, fmt.Errorf("listing the %ss: %w", kind, err)
 		}
 	}
+	// A caller who may list alerts is an admin, and may therefore prune every kind of object.
+	if p.AlertsUnread && options.Prune {
+		return nil, refusef("--prune requires the admin role, because only an admin can see whether the owner has alerts to prune")
+	}
 	if err := p.checkOwnersRemain(files); err != nil {
 		return nil, err
 	}
-	return p, p.planEntries(ctx)
+	if err := p.planEntries(ctx); err != nil {
+		return nil, err
+	}
+	return p, p.checkQuotas(ctx)
 }
 
 // PlanSchedules compares the schedules of schedule files with the cluster, and validates them. It also
@@ -168,7 +176,7 @@ func (p *Plan) planEntries(ctx context.Context) error {
 	err := fanout.Each(ctx, len(p.Steps), func(ctx context.Context, i int) error {
 		step := p.Steps[i]
 		if step.entry == nil {
-			return step.explain(p.checkMayPrune(ctx, step))
+			return nil
 		}
 		err := step.explain(p.planEntry(ctx, step))
 		if errors.Is(err, client.ErrInvalid) || errors.Is(err, client.ErrState) {
@@ -183,19 +191,6 @@ func (p *Plan) planEntries(ctx context.Context) error {
 		return fmt.Errorf("%w (and %s)", refusals[0], render.Count(len(refusals)-1, "more error"))
 	}
 	return cmp.Or(append(refusals, err)...)
-}
-
-// checkMayPrune returns an error if the caller lacks the role to prune a step's object. A deletion has
-// no dry run, but needs the same role as a write.
-func (p *Plan) checkMayPrune(ctx context.Context, step *Step) error {
-	if !step.Prunes() {
-		return nil
-	}
-	same := write{entry: &clusterfile.Entry{Name: step.Name}, stored: step.stored, values: step.stored.values, dryRun: true}
-	if _, err := p.cluster.resources[step.Kind].put(ctx, same); errors.Is(err, client.ErrDenied) {
-		return err
-	}
-	return nil
 }
 
 // planEntry decides a step, and validates what it would write.

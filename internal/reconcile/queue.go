@@ -31,11 +31,15 @@ func queueObject(queue *rowlockv1.Queue) *object {
 	return stored
 }
 
-func (q queues) list(ctx context.Context, owner string) ([]*object, error) {
-	all, err := allPages(func(cursor string) ([]*rowlockv1.Queue, string, error) {
+func (q queues) all(ctx context.Context) ([]*rowlockv1.Queue, error) {
+	return allPages(func(cursor string) ([]*rowlockv1.Queue, string, error) {
 		page, err := q.api.ListQueues(ctx, &rowlockv1.ListQueuesRequest{Limit: pageSize, Cursor: cursor})
 		return page.GetQueues(), page.GetNextCursor(), err
 	})
+}
+
+func (q queues) list(ctx context.Context, owner string) ([]*object, error) {
+	all, err := q.all(ctx)
 	return ownedBy(owner, all, queueObject), err
 }
 

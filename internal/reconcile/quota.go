@@ -20,11 +20,15 @@ func quotaObject(quota *rowlockv1.Quota) *object {
 	}
 }
 
-func (q quotas) list(ctx context.Context, owner string) ([]*object, error) {
-	all, err := allPages(func(cursor string) ([]*rowlockv1.Quota, string, error) {
+func (q quotas) all(ctx context.Context) ([]*rowlockv1.Quota, error) {
+	return allPages(func(cursor string) ([]*rowlockv1.Quota, string, error) {
 		page, err := q.api.ListQuotas(ctx, &rowlockv1.ListQuotasRequest{Limit: pageSize, Cursor: cursor})
 		return page.GetQuotas(), page.GetNextCursor(), err
 	})
+}
+
+func (q quotas) list(ctx context.Context, owner string) ([]*object, error) {
+	all, err := q.all(ctx)
 	return ownedBy(owner, all, quotaObject), err
 }
 

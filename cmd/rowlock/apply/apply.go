@@ -45,7 +45,7 @@ Each file needs its own owner, which marks its objects. Each line of the output 
   -  the object is pruned
 
 Everything is validated before anything changes. After a failure, run the command again. Queues and schedules
-require the operator role, and alerts and quotas the admin role.`,
+require the operator role. Alerts, quotas and --prune require the admin role.`,
 		Example: `  rowlock apply -f rowlock.yaml --dry-run
   rowlock apply -f rowlock.yaml --prune --yes`,
 		Args: cli.Args(0, 0),
@@ -117,8 +117,8 @@ func (a *applier) apply(ctx context.Context, cluster *reconcile.Cluster, files [
 	if err := printPlan(a.p, a.out, plan); err != nil {
 		return err
 	}
-	if plan.AlertsUnread && (a.options.Prune || a.dryRun) {
-		fmt.Fprintln(a.p.Stderr, "Warning: alerts were neither checked nor pruned, because they require the admin role.")
+	if plan.AlertsUnread && a.dryRun {
+		fmt.Fprintln(a.p.Stderr, "Warning: alerts were not checked, because they require the admin role.")
 	}
 	if err := plan.CheckConflicts(); err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
