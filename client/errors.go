@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -76,7 +77,7 @@ const (
 	reasonNotLeader         = "not_leader"
 	reasonForming           = "forming"
 	reasonStopping          = "stopping"
-	reasonLevel             = "feature_level"
+	reasonLevel             = protocol.ReasonFeatureLevel
 	reasonSecondCluster     = "second_cluster"
 	reasonSilent            = "silent" // set by the client: the server stopped responding
 	reasonDenied            = "denied"

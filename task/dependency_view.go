@@ -1,5 +1,7 @@
 package task
 
+import "slices"
+
 // HasDependants reports whether a live task depends on the task id.
 func (v View) HasDependants(id ID) bool { return v.m.hasDependants(id) }
 
@@ -17,6 +19,18 @@ func (v View) Parents(id ID) []ParentOutcome {
 func (v View) HasUnmetDependency(id ID) bool {
 	slot := v.m.index.Get(id)
 	return slot != 0 && v.m.hasUnmetDependency(v.m.tasks.At(slot), nil /* retried */)
+}
+
+// UnmetParent returns the first dependency of a live task whose parent has ended otherwise than the task
+// requires.
+func (v View) UnmetParent(id ID) (Edge, bool) {
+	if slot := v.m.index.Get(id); slot != 0 {
+		parents := v.m.coldOf(v.m.tasks.At(slot)).parents
+		if i := slices.IndexFunc(parents, v.m.rulesOutChild); i >= 0 {
+			return parents[i], true
+		}
+	}
+	return Edge{}, false
 }
 
 // RetryForecast predicts which tasks the guard refuses if they are retried one after another, and

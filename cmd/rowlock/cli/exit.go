@@ -10,6 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/backup"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store"
@@ -63,6 +64,8 @@ func Explain(ctx context.Context, err error) (code int, text string) {
 		errors.Is(err, client.ErrOverloaded), errors.Is(err, client.ErrNoSpace), errors.Is(err, client.ErrQueueFull),
 		errors.Is(err, bucket.ErrRefused), errors.Is(err, client.ErrPositionLost), errors.Is(err, store.ErrLocked), errors.Is(err, identity.ErrOtherNode),
 		errors.Is(err, offline.ErrUnfinished), errors.Is(err, client.ErrNoMemory):
+		return ExitRefused, text
+	case refused && refusal.Reason == protocol.ReasonFeatureLevel: // its status code depends on who has noticed
 		return ExitRefused, text
 	case refused && refusal.Code == codes.Unimplemented:
 		return ExitFailed, "the server does not support this request: upgrade it to this program's version (" + text + ")"

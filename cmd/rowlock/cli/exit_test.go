@@ -34,6 +34,8 @@ func TestExitCodes(t *testing.T) {
 		{context.Background(), &ExitError{Code: ExitRefused}, ExitRefused},
 		{context.Background(), fmt.Errorf("%w: gone", client.ErrUnknownOutcome), ExitUnavailable},
 		{context.Background(), errors.New("disk on fire"), ExitFailed},
+		{context.Background(), &client.Error{Code: codes.FailedPrecondition, Reason: "feature_level"}, ExitRefused}, // from the client
+		{context.Background(), &client.Error{Code: codes.Unavailable, Reason: "feature_level"}, ExitRefused},        // from a server
 		{interrupted, context.Canceled, ExitFailed},
 	} {
 		if got, text := Explain(c.ctx, c.err); got != c.want {

@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/rowlock/rowlock/raftfsm"
@@ -74,33 +75,34 @@ func (g retryGuard) checkCopy(v *raftfsm.View, t *task.Task) error {
 		return nil
 	}
 
-	met, err := g.dependenciesMet(v, t)
-	if err == nil && !met {
-		err = errUnmetDependency(t.ID, t.State)
+	why, err := g.unmetDependency(v, t)
+	if err == nil && why != "" {
+		err = errUnmetDependency(t.ID, t.State, why)
 	}
 	return err
 }
 
-// dependenciesMet reports whether all parents of the finished task t have ended as it requires and,
-// for a failure task, whether its original is a dead letter. A task that the request retries has
-// not ended. A cancelled step must not have been compensated.
-func (g retryGuard) dependenciesMet(v *raftfsm.View, t *task.Task) (bool, error) {
+// unmetDependency says why a copy of the finished task t may not run. It returns "" if all parents of t
+// have ended as it requires and, for a failure task, its original is a dead letter. A task that the
+// request retries has not ended. A cancelled step must not have been compensated.
+func (g retryGuard) unmetDependency(v *raftfsm.View, t *task.Task) (why string, _ error) {
 	if original := t.Failure; original != nil {
 		if v.LiveState(original.ID) != task.DeadLetter || g.names(original.ID) {
-			return false, nil
+			return whyOriginal(original.ID), nil
 		}
 	}
 	if t.Workflow != 0 && t.State == task.Cancelled && v.IsCompensated(t.ID) {
-		return false, nil
+		return whyCompensated, nil
 	}
-	if len(t.Parents) == 0 { // an import drops the edges to the parents that it does not find
-		return len(t.DependsOn) == 0 && t.Reason != task.ReasonDependency, nil
+	// An import drops the edges to the parents that it does not find.
+	if len(t.Parents) == 0 && (len(t.DependsOn) > 0 || t.Reason == task.ReasonDependency) {
+		return whyUnknownParent, nil
 	}
 
 	for _, edge := range t.Parents {
 		parent, err := v.PeekTask(edge.Parent)
 		if err != nil {
-			return false, err
+			return "", err
 		}
 		met := edge.When.MetBy(parent.State) && !g.retries(v, &parent)
 		if parent.State == task.None {
@@ -109,10 +111,10 @@ func (g retryGuard) dependenciesMet(v *raftfsm.View, t *task.Task) (bool, error)
 			met = edge.When == task.OnAny || !slices.Contains(t.DependsOn, edge.Parent)
 		}
 		if !met {
-			return false, nil
+			return whyParent(edge), nil
 		}
 	}
-	return true, nil
+	return "", nil
 }
 
 func errAlreadyFinished(v *raftfsm.View, t *task.Task) error {
@@ -132,7 +134,9 @@ func isGuarded(code task.Code) bool {
 // errGuarded explains why Apply has refused to retry a dead letter.
 func errGuarded(n node.Inspector, item task.Item) error {
 	if item.Code == task.DependencyFailed {
-		return errUnmetDependency(item.ID, item.State)
+		var why string
+		n.Inspect(func(state task.View) { why = whyRefused(state, item.ID) })
+		return errUnmetDependency(item.ID, item.State, why)
 	}
 
 	// The result has no room for the key's holder, which may have ended since.
@@ -146,9 +150,39 @@ func errGuarded(n node.Inspector, item task.Item) error {
 	return &fault.Task{ID: item.ID, Code: item.Code, State: item.State, Text: text}
 }
 
-func errUnmetDependency(id task.ID, state task.State) error {
-	const text = "it was not retried, because a task that it depends on did not complete, " +
-		"one whose failure it handles is no longer failed, or a step of its workflow has compensated its failure: " +
+// whyRefused says which dependency of a dead letter is unmet.
+func whyRefused(state task.View, id task.ID) string {
+	t, _ := state.Task(id)
+	if t.Failure != nil && state.LiveState(t.Failure.ID) != task.DeadLetter {
+		return whyOriginal(t.Failure.ID)
+	}
+	if t.Workflow != 0 && state.IsCompensated(id) {
+		return whyCompensated
+	}
+	if edge, ok := state.UnmetParent(id); ok {
+		return whyParent(edge)
+	}
+	return whyUnknownParent
+}
+
+const (
+	whyCompensated   = "a step of its workflow has compensated its failure"
+	whyUnknownParent = "a task that it depends on did not complete"
+)
+
+func whyOriginal(id task.ID) string {
+	return fmt.Sprintf("task %s, whose failure it handles, is no longer failed", id)
+}
+
+func whyParent(edge task.Edge) string {
+	if edge.When == task.OnSuccess {
+		return fmt.Sprintf("task %s, which it depends on, did not complete", edge.Parent)
+	}
+	return fmt.Sprintf("task %s, which it depends on, has not ended as it requires", edge.Parent)
+}
+
+func errUnmetDependency(id task.ID, state task.State, why string) error {
+	text := "it was not retried, because " + why + ": " +
 		"to run it anyway, retry it by ID with keep_dependencies=false (--keep-dependencies=false); " +
 		"if you have done the work of a failed dependency by hand, cancel or delete that task first, or a bulk retry repeats it"
 	return &fault.Task{ID: id, Code: task.DependencyFailed, State: state, Text: text}
