@@ -42,6 +42,7 @@ func TestNoFieldIsLost(t *testing.T) {
 	apifields.Check(t, convert[OperationInfo, pb.Operation], omitted{
 		"the message explains the failure": "Status.code Status.reason",
 		"it is true for every retry":       "Selection.keep_dependencies",
+		"only a request has them":          "Selection.exclude_ids",
 	})
 	apifields.Check(t, convert[Output, pb.OutputChunk], omitted{
 		"the caller chose the task": "OutputChunk.task_id OutputChunk.queue",
@@ -73,7 +74,10 @@ func TestRequestsHaveEveryField(t *testing.T) {
 	apifields.Check(t, roundTrip[Query, pb.ListTasksRequest], nil)
 	apifields.Check(t, roundTrip[QueueSettings, pb.QueueSettings], nil)
 	apifields.Check(t, roundTrip[QuotaLimits, pb.QuotaLimits], nil)
-	apifields.Check(t, roundTrip[Selection, pb.Selection], omitted{"it has no effect": "Selection.keep_dependencies"})
+	apifields.Check(t, roundTrip[Selection, pb.Selection], omitted{
+		"it has no effect":                      "Selection.keep_dependencies",
+		"it is for the dashboard's check boxes": "Selection.exclude_ids",
+	})
 	apifields.Check(t, roundTrip[Correction, pb.Correction], omitted{"it is for HTTP clients": "Correction.payload_json"})
 	apifields.Check(t, roundTrip[WatchQuery, pb.WatchRequest], omitted{"the servers' default serves": "WatchRequest.heartbeat_seconds"})
 	apifields.Check(t, roundTrip[Schedule, pb.RescheduleTaskRequest], omitted{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -296,5 +297,46 @@ func TestEndedCauseIsNotFiring(t *testing.T) {
 		if text := fmt.Sprint(h.Got()); strings.Contains(text, "ended:") {
 			t.Errorf("a notification has the record's flag: %s", text)
 		}
+	})
+}
+
+func TestAlertShowsItsPresentValues(t *testing.T) {
+	h := rpctest.NewHook(t)
+	rpctest.Simulate(t, func(t *testing.T) {
+		group := startGroup(t, 2)
+		m := group[0]
+		put := &pb.PutAlertRequest{Name: "a", DeadLetters: new(uint64(0)), FailureRate: new(0.1), Url: h.URL}
+		m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), put))
+		expect := func(m *member, want string) {
+			t.Helper()
+			m.AwaitAlerts()
+			list, err := pb.NewAlertServiceClient(m.Conn).ListAlerts(m.Ctx(), &pb.ListAlertsRequest{})
+			m.Check(err)
+			var got []string
+			for _, c := range list.GetAlerts()[0].GetCauses() {
+				got = append(got, fmt.Sprintf("%s %g → %g", c.GetCondition(), c.GetValue(), c.GetCurrent().GetValue()))
+				if age := time.Since(c.GetCurrent().GetAt().AsTime()); age > alert.LookEvery {
+					t.Errorf("the reading of %s is %s old", c.GetCondition(), age)
+				}
+			}
+			if text := strings.Join(got, ", "); text != want {
+				t.Errorf("got %s, want %s", text, want)
+			}
+		}
+
+		m.AwaitAlerts() // the rate counts from the first sample
+		session := m.Session("q")
+		m.DeadLetter("q", session, slices.Repeat([]string{"x"}, 10)...)
+		expect(m, "failure_rate 1 → 1, dead_letters 10 → 10")
+
+		m.DeadLetter("q", session, "x", "x")
+		for range 4 {
+			m.Enqueue(rpctest.Some(1, "q")...)
+			m.CompleteWith(m.LeaseNext(session), nil)
+		}
+		const now = "failure_rate 1 → 0.75, dead_letters 10 → 12"
+		expect(m, now)
+		expect(group[1], now)
+		expect(m.handOver(group), now)
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -274,6 +275,69 @@ func TestViewerGetsNoDigestOfAPayload(t *testing.T) {
 			if status.Code(err) != codes.PermissionDenied {
 				t.Errorf("%s: a dry run gives %v, want a denial", role, err)
 			}
+		}
+	})
+}
+
+// auditErrors returns the errors in the audit log, oldest first.
+func auditErrors(ctx context.Context, m *member) (texts []string) {
+	list, err := pb.NewAccessServiceClient(m.Conn).ListAudit(ctx, &pb.ListAuditRequest{After: new(uint64(0)), Limit: 1000})
+	m.Check(err)
+	for _, record := range list.GetRecords() {
+		if record.GetError() != "" {
+			texts = append(texts, record.GetError())
+		}
+	}
+	return texts
+}
+
+func TestSecondCreationIsToldThatTheObjectExists(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		var told []string
+		for name, kind := range guardedKinds(m.Ctx(), m) {
+			m.Check(kind.write(1, "none", false))
+			for _, dryRun := range []bool{true, false} {
+				text := status.Convert(kind.write(2, "none", dryRun)).Message()
+				if !strings.HasPrefix(text, "it already exists") {
+					t.Errorf("%s, dry run %t: got %q", name, dryRun, text)
+				}
+				if !dryRun {
+					told = append(told, text)
+				}
+			}
+		}
+		if got := auditErrors(m.Ctx(), m); !slices.Equal(got, told) {
+			t.Errorf("the audit log has %q, want %q", got, told)
+		}
+	})
+}
+
+// TestAuditHasTheErrorsOfConcurrentCallers lets requests read the same revision, so that all but one must
+// read it again.
+func TestAuditHasTheErrorsOfConcurrentCallers(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 1, rpctest.WithSlowLog)
+		m := group[0]
+		ctx := rpctest.WithToken(m.Ctx(), root)
+		tokens := pb.NewAccessServiceClient(m.Conn)
+		create := func() {
+			_, _ = tokens.CreateToken(ctx, &pb.CreateTokenRequest{Name: "app", Grants: []*pb.Grant{{Role: "viewer"}}})
+		}
+		grant := func() {
+			m.Must(tokens.SetGrants(ctx, &pb.SetGrantsRequest{Name: "app", Grants: []*pb.Grant{{Role: "reader"}}}))
+		}
+		for _, request := range []func(){create, grant} {
+			var callers sync.WaitGroup
+			for range 3 {
+				callers.Go(request)
+			}
+			callers.Wait()
+		}
+		create()
+
+		want := slices.Repeat([]string{"a token named app already exists: rotate it, change its grants, or revoke it first"}, 3)
+		if got := auditErrors(ctx, m); !slices.Equal(got, want) {
+			t.Errorf("the audit log has %q, want %q", got, want)
 		}
 	})
 }

@@ -213,3 +213,12 @@ func TestDocumentConditionalChanges(t *testing.T) {
 	same(t, "its removal", remove(first.Other), task.Item{Code: task.DocumentChanged, Other: second.Other})
 	same(t, "the removal of the second", remove(second.Other), task.Item{})
 }
+
+func TestLostRaceIsAuditedOnlyBelowLevel15(t *testing.T) {
+	for level, want := range map[uint32]int{14: 1, 15: 0} {
+		d := newDirect(t)
+		outdated := &task.PutDocument{Space: task.SpaceToken, Name: "a", Body: []byte("{}"), If: 7}
+		d.do(&task.RaiseFeatureLevel{Level: level}, &task.Audited{Note: task.AuditNote{Action: "create token"}, Command: outdated})
+		same(t, "audit records", len(d.view().Audit(0, 10)), want)
+	}
+}

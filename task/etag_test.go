@@ -58,7 +58,7 @@ func TestOutdatedWritesAreRefused(t *testing.T) {
 	expect("the first settings", limit(20, task.NoETag), task.OK)
 	settings := d.queue("q").Settings
 	read := settings.ETag()
-	expect("a second creation", limit(30, task.NoETag), task.DocumentChanged)
+	expect("a second creation", limit(30, task.NoETag), task.AlreadyExists)
 	expect("the first writer", limit(2, read), task.OK)
 	expect("its retry", limit(2, read), task.OK)
 	expect("the second writer", limit(30, read), task.DocumentChanged)

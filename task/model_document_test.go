@@ -155,7 +155,8 @@ func (m *model) audited(c *task.Audited) task.Result {
 		m.action = &c.Note
 		result = m.execute(c.Command)
 		m.action = nil
-		if repeated || result.Code == task.ResolveAgain {
+		lostRace := m.level >= etagsLevel && len(result.Items) == 1 && result.Items[0].Code == task.DocumentChanged
+		if repeated || lostRace || result.Code == task.ResolveAgain {
 			return result
 		}
 		if r.Code, r.Changed = outcomeOf(task.Inner(c.Command), result); so {

@@ -13,6 +13,14 @@ func (m *model) knowsETags(condition task.ETag, declared task.Declaration) bool 
 	return m.level >= etagsLevel || (condition == task.AnyETag && declared == "")
 }
 
+// refusalOf returns the result of a write whose condition does not hold.
+func refusalOf(condition task.ETag) task.Result {
+	if condition == task.NoETag {
+		return task.Result{Code: task.AlreadyExists}
+	}
+	return task.Result{Code: task.DocumentChanged}
+}
+
 func (s *modelSchedule) etag() task.ETag {
 	if s == nil {
 		return task.NoETag
@@ -35,7 +43,7 @@ func (m *model) putWithoutEdit(c *task.PutSchedule) (result task.Result, done bo
 		return task.Result{Code: task.Invalid}, true
 	}
 	if c.If != task.AnyETag && c.If != s.etag() && s.etagAfter(c, c.Declared) != s.etag() {
-		return task.Result{Code: task.DocumentChanged}, true
+		return refusalOf(c.If), true
 	}
 	if s == nil {
 		return result, false

@@ -27,6 +27,9 @@ func (m *model) startOperation(c *task.StartOperation) task.Result {
 	if len(p.States) == 0 || p.CanaryFailures > 1000 || ((p.CanaryWait != 0 || p.KeepDependencies) && p.Action != task.OperationRetry) {
 		return task.Result{Code: task.Invalid}
 	}
+	if (len(p.Exclude) > 0 || p.Cause != "") && m.level < task.LevelSelections || !slices.IsSorted(p.Exclude) {
+		return task.Result{Code: task.Invalid}
+	}
 	unfinished, held := 0, 0
 	for _, o := range m.operations {
 		if !o.State.Ended() {
@@ -41,6 +44,7 @@ func (m *model) startOperation(c *task.StartOperation) task.Result {
 	}
 	m.lastID++
 	o := &task.Operation{ID: m.lastID, OperationPlan: p, Stage: 3, StartedAt: m.now, UpdatedAt: m.now, NextAt: m.now}
+	o.Excluded = uint32(len(p.Exclude))
 	if p.CanaryWait > 0 {
 		o.Stage = 1
 		o.HasTrials = m.level >= rerunLevel
@@ -220,6 +224,7 @@ func (m *model) abortOperation(c *task.AbortOperation) task.Result {
 func (m *model) endOperation(o *task.Operation, as task.OperationState) {
 	o.State, o.Canary, o.CanarySetbacks, o.NextAt, o.EndedAt, o.UpdatedAt = as, nil, nil, 0, m.now, m.now
 	o.Trials = nil
+	o.Exclude = nil
 }
 
 // forgetOperations drops the operations whose retention has ended.

@@ -27,7 +27,7 @@ func (m *model) setQueue(c *task.SetQueue) task.Result {
 		return task.Result{Code: task.Invalid}
 	}
 	if m.isOutdated(c) {
-		return task.Result{Code: task.DocumentChanged}
+		return refusalOf(c.If)
 	}
 	q := m.ensureQueue(c.Queue)
 	q.earlier = append(q.earlier, q.Settings)

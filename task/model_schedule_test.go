@@ -197,7 +197,7 @@ func (m *model) deleteSchedule(c *task.DeleteSchedule) task.Result {
 		return task.Result{Code: task.NoSuchSchedule}
 	}
 	if c.If != task.AnyETag && c.If != s.etag() {
-		return task.Result{Code: task.DocumentChanged}
+		return refusalOf(c.If)
 	}
 	m.schedules = slices.DeleteFunc(m.schedules, func(o *modelSchedule) bool { return o == s })
 	return task.Result{}

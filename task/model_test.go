@@ -360,7 +360,7 @@ func (m *model) deleteQueue(c *task.DeleteQueue) task.Result {
 		return task.Result{Code: task.NoSuchQueue}
 	}
 	if c.If != task.AnyETag && c.If != q.Settings.ETag() {
-		return task.Result{Code: task.DocumentChanged}
+		return refusalOf(c.If)
 	}
 	refused, _ := m.firstRefused(q.Name)
 	taker := slices.ContainsFunc(m.allQueues(), func(o *modelQueue) bool {

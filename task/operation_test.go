@@ -111,3 +111,16 @@ func TestBulkRetryOfFailingParent(t *testing.T) {
 		same(t, "retried by itself", first.State, task.Pending)
 	})
 }
+
+func TestExclusionsAndCausesRequireTheirLevel(t *testing.T) {
+	excluding := retryDead()
+	excluding.Plan.Exclude = []task.ID{1}
+	named := retryDead()
+	named.Plan.Cause = "HTTP 503"
+	for _, start := range []*task.StartOperation{excluding, named} {
+		same(t, "required level", task.LevelOf(start), task.LevelSelections)
+		d := newDirect(t)
+		same(t, "result below its level", d.do(&task.RaiseFeatureLevel{Level: task.LevelSelections - 1}, start)[1].Code, task.Invalid)
+		same(t, "result at its level", d.do(&task.RaiseFeatureLevel{Level: task.LevelSelections}, start)[1].Code, task.OK)
+	}
+}

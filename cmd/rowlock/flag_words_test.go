@@ -33,6 +33,7 @@ func find(t *testing.T, line string) *cobra.Command {
 func TestErrorsNameFlags(t *testing.T) {
 	for _, c := range []struct{ line, says, want string }{
 		{"schedule put s q --cron x", `spec.expression "x": want 5 fields`, `--cron "x": want 5 fields`},
+		{"schedule put s q --cron @daily --except x", `spec.expression.except has "x": want a date`, `--except has "x": want a date`},
 		{"schedule put s q --every 1s", "spec.expression is too often", "--every is too often"},
 		{"schedule put s q", "spec.time_zone is unknown", "--zone is unknown"},
 		{"schedule put s q", "task.priority must be 0 to 9, not 10", "--priority must be 0 to 9, not 10"},

@@ -80,7 +80,7 @@ var visibleText = map[protoreflect.Name]string{
 	"ScheduledBatch":      "name",
 	"ScheduledWorkflow":   "name",
 	"SearchTasksResponse": "next_cursor",
-	"Selection":           "queue kind",
+	"Selection":           "queue kind exclude_ids",
 	"SignInResponse":      "name secret",
 	"Status":              "message reason",
 	"Task": `id queue kind labels fair_key unique_key trace_context worker_id reason retry_of depends_on singleton_key

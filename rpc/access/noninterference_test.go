@@ -47,6 +47,7 @@ var ignoredIfForeign = []protoreflect.FullName{
 	"rowlock.v1.ListTasksRequest.batch_id", "rowlock.v1.HeldLease.task_id", "rowlock.v1.LeaseProgress.task_id", "rowlock.v1.LeaseStep.task_id",
 	"rowlock.v1.Outcome.task_id", "rowlock.v1.OutputChunk.task_id", "rowlock.v1.BatchMember.task_id", "rowlock.v1.ReadJournalRequest.task_id",
 	"rowlock.v1.WriteJournalRequest.writes", "rowlock.v1.WriteStreamRequest.writes", "rowlock.v1.PollTasksRequest.waits",
+	"rowlock.v1.SearchTasksRequest.ids",
 	// The server ignores the health of a schedule that is put.
 	"rowlock.v1.ScheduleHealth.task_id", "rowlock.v1.ScheduleRun.task_id", "rowlock.v1.ScheduleRun.batch_id",
 	"rowlock.v1.ScheduleRun.workflow_id",

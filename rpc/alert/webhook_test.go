@@ -72,9 +72,10 @@ func TestSendFormatsAndErrors(t *testing.T) {
 		t.Errorf("%v: %v", err, body)
 	}
 	for url, want := range map[string]string{
-		server.URL + "/secret/moved": "redirects are not followed", server.URL + "/secret/broken": "returned 502", "http://" + held.LocalAddr().String() + "/secret": "connect",
+		server.URL + "/secret/moved": "redirects are not followed", server.URL + "/secret/broken": "returned 502", "http://" + held.LocalAddr().String() + "/secret": "connection refused",
 	} {
-		if err := send(url, FormatJSON); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+		err := send(url, FormatJSON)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "dial tcp") {
 			t.Errorf("%s: %v, want %q", url, err, want)
 		}
 	}

@@ -205,7 +205,7 @@ func TestRequestIsBounded(t *testing.T) {
 		<-r.Context().Done()
 	}
 	r := workertest.RunRaw(t, serve(t, webhook.Config{Timeout: 20 * time.Millisecond}, hang), "job", nil)
-	if r.Kind != worker.Failed || !errors.Is(r.Err, context.DeadlineExceeded) {
+	if r.Kind != worker.Failed || !errors.Is(r.Err, context.DeadlineExceeded) || !strings.HasSuffix(r.Err.Error(), ": no response within 20ms") {
 		t.Errorf("hung: %v %v", r.Kind, r.Err)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())

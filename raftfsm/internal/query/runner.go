@@ -217,11 +217,7 @@ func (r *Runner) filterOf(op *task.Operation) (*filter.Filter, error) {
 	if cached := r.filters[op.ID]; cached != nil {
 		return cached, nil
 	}
-	compiled, err := filter.Stored(filter.OfPlan(&op.OperationPlan))
-	if err != nil {
-		return nil, err
-	}
-	compiled, err = compiled.Without(op.Exclude)
+	compiled, err := filter.CompilePlan(&op.OperationPlan)
 	if err != nil {
 		return nil, err
 	}

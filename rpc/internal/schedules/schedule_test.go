@@ -163,6 +163,7 @@ func TestScheduleErrors(t *testing.T) {
 			`name "a b" is not a valid schedule name`: func(r *pb.PutScheduleRequest) { r.Name = "a b" },
 			"spec.expression is required":             func(r *pb.PutScheduleRequest) { r.Spec = nil },
 			`spec.expression "0 0 30 2 *" never`:      func(r *pb.PutScheduleRequest) { r.Spec.Expression = "0 0 30 2 *" },
+			`spec.expression.except has "2030-02-30"`: func(r *pb.PutScheduleRequest) { r.Spec.Expression = "@daily\nexcept 2030-02-30" },
 			`spec.time_zone "Mars" is unknown`:        func(r *pb.PutScheduleRequest) { r.Spec.TimeZone = "Mars" },
 			"spec.jitter_seconds must be":             func(r *pb.PutScheduleRequest) { r.Spec.JitterSeconds = 1e6 },
 			"spec.end_at is before start": func(r *pb.PutScheduleRequest) {

@@ -62,6 +62,11 @@ func TestSearchTasks(t *testing.T) {
 			{&pb.SearchTasksRequest{Since: first}, []string{ids[1], ids[0]}},
 			{&pb.SearchTasksRequest{Since: first, Until: second}, []string{ids[0]}},
 			{&pb.SearchTasksRequest{Text: "4711", Until: first}, []string{dead, ids[4], ids[3]}},
+
+			{&pb.SearchTasksRequest{Ids: []string{ids[0], "0000000ZZZZZZ", dead, ids[3], ids[0]}}, []string{ids[3], ids[0], dead}},
+			{&pb.SearchTasksRequest{Ids: ids, Text: "4711", Queue: "a", OmitPayload: true}, []string{ids[3], ids[0]}},
+			{&pb.SearchTasksRequest{Ids: ids, States: []pb.Task_State{pb.Task_cancelled}, Until: second}, []string{ids[0]}},
+			{&pb.SearchTasksRequest{Ids: []string{dead, ids[5]}, Kind: "order.place", Where: "payload.order == 1"}, []string{ids[5]}},
 		} {
 			for _, c.req.Limit = range []uint32{1, 2, 100} {
 				if got := searchAll(m, c.req); !slices.Equal(got, c.want) {
