@@ -371,7 +371,8 @@ type JournalEntry struct {
 	Supplied *bool `protobuf:"varint,30,opt,name=supplied,proto3,oneof" json:"supplied,omitempty"`
 	// The JournalWrite.save_number of the checkpoint's value. If it is unset, a replay uses revision instead.
 	SaveNumber *uint64 `protobuf:"varint,31,opt,name=save_number,json=saveNumber,proto3,oneof" json:"save_number,omitempty"`
-	// The JournalWrite.value_types of the value. It is omitted and redacted with the value, and does not count in value_bytes.
+	// The JournalWrite.value_types of the value, or the Outcome.result_types of a child's result. It is omitted and redacted with the
+	// value, and does not count in value_bytes.
 	ValueTypes    []byte `protobuf:"bytes,32,opt,name=value_types,json=valueTypes,proto3,oneof" json:"value_types,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -141,7 +141,8 @@ func (Operation_State) EnumDescriptor() ([]byte, []int) {
 	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{1, 1}
 }
 
-// Selection selects tasks. A task must match every field that is set.
+// Selection selects tasks. A task must match every field that is set. Over HTTP, StartOperation and CountOperation refuse a queue, kind,
+// states or where that is present but empty or null.
 type Selection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
