@@ -15,9 +15,9 @@ import (
 // a large value or store it elsewhere.
 //
 // The subject identifies the data as payload:KIND, result:TASK-ID, output:TASK-ID, step:NAME,
-// checkpoint:NAME or signal:NAME, and is the same for Encode and Decode. A codec can detect swapped
-// data by binding it to the subject, for example as a cipher's associated data or a key service's
-// encryption context.
+// checkpoint:NAME, signal:NAME or error:attempt, and is the same for Encode and Decode. A codec can
+// detect swapped data by binding it to the subject, for example as a cipher's associated data or a
+// key service's encryption context.
 //
 // Decode also receives data that was sent without a codec, and should return it unchanged. Its
 // errors are treated like handler errors: worker.Snooze postpones the task, worker.Permanent
@@ -40,6 +40,10 @@ func ResultSubject(taskID string) string { return "result:" + taskID }
 
 // OutputSubject returns the codec subject for a task's output.
 func OutputSubject(taskID string) string { return "output:" + taskID }
+
+// ErrorSubject is the codec subject for the text of an attempt's error. It has no task ID, because an
+// import can change that.
+const ErrorSubject = "error:attempt"
 
 type asStored struct{}
 
@@ -82,7 +86,7 @@ func decodeData(ctx context.Context, codec Codec, subject string, data []byte) (
 	return plain, nil
 }
 
-// task converts a task from the API and decodes its payload, result and steps.
+// task converts a task from the API and decodes its payload, result, errors and steps.
 func (c *Client) task(ctx context.Context, p *rowlockv1.Task) *TaskInfo {
 	t := convert[TaskInfo](p)
 	t.Steps = c.decodeSteps(ctx, p.GetJournal())
@@ -91,6 +95,9 @@ func (c *Client) task(ctx context.Context, p *rowlockv1.Task) *TaskInfo {
 	}
 	t.Payload, t.PayloadErr = decodeData(ctx, c.config.Codec, subjectOf(p), t.Payload)
 	t.Result, t.ResultErr = decodeData(ctx, c.config.Codec, ResultSubject(t.ID), t.Result)
+	for i, e := range p.GetErrors() {
+		t.Errors[i].decodeDetail(ctx, c.config.Codec, e.GetDetail())
+	}
 	return t
 }
 

@@ -125,6 +125,9 @@ func (c *codecConn) encodeRequest(ctx context.Context, args any) (any, error) {
 	case *rowlockv1.CompleteRequest:
 		req = proto.CloneOf(req)
 		return req, c.encodeResult(ctx, req)
+	case *rowlockv1.FailRequest:
+		req = proto.CloneOf(req)
+		return req, c.encodeFailure(ctx, req.GetFailure())
 	}
 	return args, nil
 }
@@ -151,7 +154,19 @@ func (c *codecConn) encodeResult(ctx context.Context, req *rowlockv1.CompleteReq
 		return err
 	}
 	req.ResultJson = nil
-	req.Result, err = encodeData(ctx, c.codec, ResultSubject(req.GetTaskId()), req.GetResult())
+	subject := ResultSubject(req.GetTaskId())
+	if req.Result, err = encodeData(ctx, c.codec, subject, req.GetResult()); err != nil {
+		return err
+	}
+	req.ResultTypes, err = encodeData(ctx, c.codec, subject, req.GetResultTypes())
+	return err
+}
+
+// encodeFailure encodes the detail of a failure, which may be nil.
+func (c *codecConn) encodeFailure(ctx context.Context, failure *rowlockv1.Failure) (err error) {
+	if failure != nil {
+		failure.Detail, err = encodeData(ctx, c.codec, ErrorSubject, failure.GetDetail())
+	}
 	return err
 }
 
@@ -171,7 +186,7 @@ func (c *codecConn) encodeNewTasks(ctx context.Context, tasks ...*rowlockv1.NewT
 	return nil
 }
 
-// encodeOutcomes encodes the results of completed tasks.
+// encodeOutcomes encodes the results of completed tasks, and the details of failures.
 func (c *codecConn) encodeOutcomes(ctx context.Context, outcomes []*rowlockv1.Outcome) error {
 	for _, outcome := range outcomes {
 		result, err := plainBytes("completed", outcome.GetCompleted(), outcome.GetCompletedJson())
@@ -180,6 +195,13 @@ func (c *codecConn) encodeOutcomes(ctx context.Context, outcomes []*rowlockv1.Ou
 			outcome.Result = &rowlockv1.Outcome_Completed{Completed: result}
 		}
 		if err != nil {
+			return err
+		}
+		outcome.ResultTypes, err = encodeData(ctx, c.codec, ResultSubject(outcome.GetTaskId()), outcome.GetResultTypes())
+		if err != nil {
+			return err
+		}
+		if err := c.encodeFailure(ctx, outcome.GetFailed()); err != nil {
 			return err
 		}
 	}
@@ -378,9 +400,9 @@ func (c *codecConn) encodeCorrections(
 	return nil
 }
 
-// encodeImports encodes the payloads, results and journal values of imported tasks. It checks each
-// field first, so that nothing is encoded twice: an export may contain the data as it was stored,
-// or as a client has decoded it.
+// encodeImports encodes the payloads, results, error details and journal values of imported tasks.
+// It checks each field first, so that nothing is encoded twice: an export may contain the data as it
+// was stored, or as a client has decoded it.
 func (c *codecConn) encodeImports(ctx context.Context, tasks []*rowlockv1.Task) error {
 	type field struct {
 		subject string
@@ -395,6 +417,9 @@ func (c *codecConn) encodeImports(ctx context.Context, tasks []*rowlockv1.Task) 
 				fields = append(fields, field{EntrySubject(entry), &entry.ValueTypes})
 				fields = append(fields, field{EntrySubject(entry), &entry.ErrorDetail})
 			}
+		}
+		for _, failure := range task.GetErrors() {
+			fields = append(fields, field{ErrorSubject, &failure.Detail})
 		}
 		fields = append(fields, field{subjectOf(task), &task.Payload})
 		fields = append(fields, field{ResultSubject(task.GetId()), &task.Result})
@@ -478,12 +503,16 @@ func (c *codecConn) decodeResponse(ctx context.Context, reply any) {
 	}
 }
 
-// decodeTasks decodes the payloads, results and journals of tasks. It skips nil tasks.
+// decodeTasks decodes the payloads, results, errors and journals of tasks. It skips nil tasks.
 func (c *codecConn) decodeTasks(ctx context.Context, tasks ...*rowlockv1.Task) {
 	for _, task := range tasks {
 		if task != nil {
 			task.Payload, _ = decodeData(ctx, c.codec, subjectOf(task), task.GetPayload())
 			task.Result, _ = decodeData(ctx, c.codec, ResultSubject(task.GetId()), task.GetResult())
+			task.ResultTypes, _ = decodeData(ctx, c.codec, ResultSubject(task.GetId()), task.GetResultTypes())
+			for _, failure := range task.GetErrors() {
+				failure.Detail, _ = decodeData(ctx, c.codec, ErrorSubject, failure.GetDetail())
+			}
 			c.entries(ctx, task.GetJournal().GetEntries()...)
 		}
 	}
@@ -500,6 +529,7 @@ func (c *codecConn) decodeLeasedTasks(ctx context.Context, tasks []*rowlockv1.Le
 		for _, parent := range task.GetRelated().GetParents() {
 			subject := ResultSubject(parent.GetTaskId())
 			parent.Result, _ = decodeData(ctx, c.codec, subject, parent.GetResult())
+			parent.ResultTypes, _ = decodeData(ctx, c.codec, subject, parent.GetResultTypes())
 		}
 	}
 }

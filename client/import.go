@@ -166,6 +166,9 @@ func (c *Client) Import(ctx context.Context, tasks []*TaskInfo, options ...Impor
 func (t *TaskInfo) proto() *rowlockv1.Task {
 	p := convert[rowlockv1.Task](t)
 	p.Journal = t.journalProto()
+	for i, e := range p.GetErrors() {
+		e.Detail = t.Errors[i].detailBytes()
+	}
 	p.HeartbeatAt = nil
 	p.NominalAt = nil
 	p.Progress = nil

@@ -221,26 +221,6 @@ type TaskInfo struct {
 	ResultErr  error `json:"-" api:"-"`
 }
 
-// TaskError describes a failed attempt. Cause is failed, permanent, timeout or worker_lost.
-type TaskError struct {
-	At       time.Time `json:"at,omitzero"`
-	Attempt  int       `json:"attempt"`
-	Cause    string    `json:"cause"`
-	Message  string    `json:"message"`
-	WorkerID string    `json:"worker_id,omitempty"`
-
-	// Summary is the line of Message that names the cause. It is empty if the message is one short
-	// line.
-	Summary string `json:"summary,omitempty"`
-
-	// Step is the name of the step whose attempt failed. It is empty if the task's own attempt
-	// failed.
-	Step string `json:"step,omitempty"`
-
-	// StepAttempt counts the step's attempts from 1.
-	StepAttempt int `json:"step_attempt,omitempty"`
-}
-
 // Interruption is a lease that returned the task to its queue without counting as an attempt, for
 // example because its worker stopped.
 type Interruption struct {

@@ -19,7 +19,7 @@ var rules = view.NewRules(
 	view.Complete((*BatchCallback).complete), view.Complete((*Canary).complete), view.Complete((*DeadLetterGroup).complete),
 	view.Complete((*Imported).complete), view.Complete((*OperationCount).complete), view.Complete((*QueueInfo).complete),
 	view.Complete((*ScheduleInfo).complete), view.Complete((*Selection).complete), view.Complete((*TaskInfo).complete),
-	view.Complete((*WorkerInfo).complete),
+	view.Complete((*TaskError).complete), view.Complete((*WorkerInfo).complete),
 )
 
 // convert converts a message to a struct of this package, or the reverse. The result is never nil.

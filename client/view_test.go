@@ -18,10 +18,11 @@ func TestNoFieldIsLost(t *testing.T) {
 		"only a lease has them":  "Journal.version Journal.unchanged",
 		"StepCount implies it":   "Journal.more",
 		"only a request sets it": "Dependency.ref",
+		"only Python reads them": "Task.result_types",
 	})
 	apifields.Check(t, func(p *pb.Task) *pb.Task { return task(p).proto() }, omitted{
 		"TaskInfo omits them": "Journal.version Journal.unchanged Journal.more Dependency.ref",
-		"an import ignores them": `Task.heartbeat_at Task.nominal_at Task.progress Task.result Task.interruptions
+		"an import ignores them": `Task.heartbeat_at Task.nominal_at Task.progress Task.result Task.result_types Task.interruptions
 			Task.waiting_for Task.redacted Task.worker_id Task.fingerprint Task.schedule Task.workflow_id Task.ref Task.batch_id
 			Task.callback_of Task.callback Task.token Task.unreceived Task.step_retry_at Task.missed_steps Task.running_step`,
 	})

@@ -269,6 +269,45 @@ func (c *Finish) decode(r *reader) {
 	c.readMissedSteps(r)
 }
 
+// Each tag in the tail of a Finish is followed by the index of an outcome, and then by the field's
+// value.
+const (
+	tagResultTypes = iota + 1
+	tagFailureDetail
+)
+
+// appendTags implements tailed.
+func (c *Finish) appendTags(b []byte) []byte {
+	for i := range c.Outcomes {
+		o := &c.Outcomes[i]
+		if o.TypesLen != 0 {
+			b = append(b, tagResultTypes)
+			b = wire.AppendUint(b, uint64(i))
+			b = wire.AppendUint(b, uint64(o.TypesLen))
+		}
+		if len(o.Detail) > 0 {
+			b = append(b, tagFailureDetail)
+			b = wire.AppendUint(b, uint64(i))
+			b = wire.AppendBytes(b, o.Detail)
+		}
+	}
+	return b
+}
+
+// readTag implements tailed.
+func (c *Finish) readTag(tag byte, r *reader) {
+	switch i := r.Uint(); {
+	case i >= uint64(len(c.Outcomes)):
+		r.Fail()
+	case tag == tagResultTypes:
+		c.Outcomes[i].TypesLen = r.Uint32()
+	case tag == tagFailureDetail:
+		c.Outcomes[i].Detail = r.Bytes()
+	default:
+		r.Fail()
+	}
+}
+
 // Bits of the byte that ends an outcome of the kind OutcomeSuspend.
 const (
 	suspendFirst    = 1 << iota // Outcome.First

@@ -86,6 +86,8 @@ type ParentOutcome struct {
 	Ref    string // its name in its workflow
 	State  State
 	Result []byte
+	// TypesLen is the size of the types at the end of Result. It requires levelResultTypes.
+	TypesLen uint32
 	// Omitted means that the result was left out, because the parents' results together are too
 	// large, or because a copy's parent has left the history.
 	Omitted bool

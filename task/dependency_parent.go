@@ -40,12 +40,13 @@ type parent struct {
 	children uint32
 	ended    bool // the task has left memory, and the following fields have its outcome
 
-	state   State      // None if it was deleted
-	omitted bool       // the command that supplied the outcome left out the result for its size
-	ref     string     // its name in its workflow
-	result  memory.Ref // its place in Machine.arena; 0 if the result is empty or only on disk
-	length  uint32     // the size of the result, even if it is only on disk
-	hash    uint64     // its part of parents.sum
+	state    State      // None if it was deleted
+	omitted  bool       // the command that supplied the outcome left out the result for its size
+	ref      string     // its name in its workflow
+	result   memory.Ref // its place in Machine.arena; 0 if the result is empty or only on disk
+	length   uint32     // the size of the result, even if it is only on disk
+	typesLen uint32     // the size of the types at the end of the result
+	hash     uint64     // its part of parents.sum
 }
 
 // resultOnDisk reports whether only the state file has the result.
@@ -99,7 +100,7 @@ func (m *Machine) addNewParentRefs(rec *record, task *NewTask, edges []Edge) {
 		if !isInput {
 			outcome = task.parentOutcome(edge.Parent)
 		}
-		m.keepOutcome(edge.Parent, outcome.State, outcome.Ref, outcome.Result)
+		m.keepOutcome(outcome)
 		parent.omitted = outcome.Omitted
 		m.rehashParent(edge.Parent, parent)
 	}
@@ -136,19 +137,27 @@ func (m *Machine) retainOutcome(rec *record, to State, result []byte) {
 		to = DeadLetter
 	}
 	_, name := m.membership(rec)
-	m.keepOutcome(rec.id, to, name, result)
+	m.keepOutcome(ParentOutcome{
+		ID:       rec.id,
+		Ref:      name,
+		State:    to,
+		Result:   result,
+		TypesLen: m.coldOf(rec).resultTypesLen,
+	})
 }
 
-// keepOutcome stores a copy of the outcome of a registered parent. name is the parent's name in its
-// workflow.
-func (m *Machine) keepOutcome(id ID, state State, name string, result []byte) {
+// keepOutcome stores a copy of the outcome of a registered parent, apart from Omitted.
+func (m *Machine) keepOutcome(outcome ParentOutcome) {
+	id := outcome.ID
+	result := outcome.Result
 	parent := m.parents.byID[id]
 	parent.ended = true
-	parent.state = state
-	parent.ref = strings.Clone(name)
+	parent.state = outcome.State
+	parent.ref = strings.Clone(outcome.Ref)
 	if size := len(result); size > 0 && size <= maxPayload {
 		parent.result = m.arena.Put(result)
 		parent.length = uint32(size)
+		parent.typesLen = m.storableTypes(result, outcome.TypesLen)
 		m.resident += size
 		m.parents.cached += size
 	}
@@ -165,6 +174,7 @@ func (m *Machine) rehashParent(id ID, parent *parent) {
 	m.parents.sum -= parent.hash
 	outcome := m.outcomeOf(id, parent)
 	m.scratch = outcome.append(m.scratch[:0])
+	m.scratch = outcome.appendTags(m.scratch)
 	parent.hash = statehash.Of(uint64(id), m.scratch)
 	m.parents.sum += parent.hash
 }
@@ -173,10 +183,11 @@ func (m *Machine) rehashParent(id ID, parent *parent) {
 // is only on disk.
 func (m *Machine) outcomeOf(id ID, parent *parent) ParentOutcome {
 	outcome := ParentOutcome{
-		ID:      id,
-		Ref:     parent.ref,
-		State:   parent.state,
-		Omitted: parent.omitted,
+		ID:       id,
+		Ref:      parent.ref,
+		State:    parent.state,
+		TypesLen: parent.typesLen,
+		Omitted:  parent.omitted,
 	}
 	if parent.result != 0 {
 		outcome.Result = m.arena.Get(parent.result, int(parent.length))
@@ -223,8 +234,7 @@ func (m *Machine) copyParentOutcome(id ID, limit int, copies map[ID][]byte) (Par
 
 	switch {
 	case size > limit:
-		outcome.Result = nil
-		outcome.Omitted = true
+		outcome.Omit()
 		return outcome, 0
 	case parent.resultOnDisk():
 		outcome.ResultOnDisk = true
@@ -286,8 +296,20 @@ func (m *Machine) appendParent(b []byte, id ID) []byte {
 		return nil
 	}
 	outcome := m.outcomeOf(id, parent)
-	b = append(b, recordVersion)
-	return outcome.append(b)
+	b = append(b, outcome.recordVersion())
+	b = outcome.append(b)
+	return outcome.appendTags(b)
+}
+
+// parentVersionTagged is the version of a parent's record that has a tail.
+const parentVersionTagged = 2
+
+// recordVersion returns the lowest version of a parent's record that holds the outcome.
+func (o *ParentOutcome) recordVersion() byte {
+	if o.TypesLen == 0 {
+		return recordVersion
+	}
+	return parentVersionTagged
 }
 
 // decodeParentRecord decodes the output of appendParent. The outcome aliases the record.
@@ -296,7 +318,8 @@ func decodeParentRecord(record []byte) (ParentOutcome, error) {
 	version := r.Byte()
 	var outcome ParentOutcome
 	outcome.read(&r)
-	if r.Done() != nil || version != recordVersion {
+	r.tail(&outcome)
+	if r.Done() != nil || version != outcome.recordVersion() {
 		return ParentOutcome{}, wire.ErrCorrupt
 	}
 	return outcome, nil
@@ -320,7 +343,7 @@ func (m *Machine) readParent(id ID, record []byte) error {
 	}
 
 	m.parents.byID[id] = &parent{omitted: outcome.Omitted}
-	m.keepOutcome(id, outcome.State, outcome.Ref, outcome.Result)
+	m.keepOutcome(outcome)
 	return nil
 }
 

@@ -213,7 +213,7 @@ const (
 	// checkpoint, or the failureRef of a failed step.
 	entryRef = 24
 	// entryValueLen is a uint32: the size of the value. The value of a failed entry is the error
-	// text, followed by its detail. That of a step or checkpoint can end with its types.
+	// text, followed by its detail. That of a step, checkpoint or child can end with its types.
 	entryValueLen = 32
 
 	entryValueSum = 36 // uint32: the CRC-32C of the value
@@ -236,9 +236,9 @@ const (
 	// entryExtended: a uint32 length and an extension follow the name. The extension depends on the
 	// kind of the entry. A signal or message can have an envelope, which is its delivery metadata. A
 	// race has its candidates, which are the entries that it waits for. A sleep can have
-	// plainSleepExtension, and a checkpoint or a step that is done a valueExtension. A step whose
-	// error has a detail has the beginning of its error text, which the history keeps even if the
-	// detail is large.
+	// plainSleepExtension, and a checkpoint, or a step or child that is done, a valueExtension. A step
+	// whose error has a detail has the beginning of its error text, which the history keeps even if
+	// the detail is large.
 	entryExtended
 
 	// The remaining bits hold an entryMark, which adds detail to the state, for example that a
@@ -343,7 +343,7 @@ func (e entry) saveNumber() uint64 {
 	return n
 }
 
-// typesLen returns the size of the types at the end of the value of a step or checkpoint.
+// typesLen returns the size of the types at the end of the value.
 func (e entry) typesLen() uint32 {
 	if !e.kind().hasTypes() || e.state() != EntryDone {
 		return 0
@@ -355,7 +355,7 @@ func (e entry) typesLen() uint32 {
 }
 
 // hasTypes reports whether the values of this kind can have types.
-func (k EntryKind) hasTypes() bool { return k == EntryStep || k == EntryCheckpoint }
+func (k EntryKind) hasTypes() bool { return k == EntryStep || k == EntryCheckpoint || k == EntryChild }
 
 // extensionSize returns how much an extension of n bytes adds to an entry.
 func extensionSize(n int) int {

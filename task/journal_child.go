@@ -94,9 +94,16 @@ func deathText(why Reason, errors []AttemptError) string {
 	return "the task is a dead letter: " + why.String()
 }
 
+// childOutcome is what a child's entry receives when the child ends.
+type childOutcome struct {
+	state    EntryState
+	value    []byte // the result or the error text
+	typesLen uint32 // the size of the types at the end of a result
+}
+
 // childEnded records the outcome of a child in its parent's journal, and resumes the parent if that
 // ends its wait.
-func (m *Machine) childEnded(parentID, childID ID, state EntryState, value []byte) {
+func (m *Machine) childEnded(parentID, childID ID, outcome childOutcome) {
 	slot := m.index.Get(parentID)
 	if slot == 0 {
 		return
@@ -115,7 +122,7 @@ func (m *Machine) childEnded(parentID, childID ID, state EntryState, value []byt
 	}
 	timedOut := parent.isWaitOver(m) // even without this child's outcome
 
-	journal := parent.recordChildOutcome(m, offset, state, value)
+	journal := parent.recordChildOutcome(m, offset, outcome)
 	if stale != 0 && journal.at(stale).state() == EntryPending {
 		parent.finishEntry(m, journal, stale, EntryFailed, []byte(lostChild))
 	}
@@ -131,13 +138,11 @@ func (m *Machine) childEnded(parentID, childID ID, state EntryState, value []byt
 // An entry keeps its first outcome, with one exception. An operator may retry a child before its
 // parent. If the child then completes, its result replaces a failure that the parent has not
 // handled.
-func (d durableTask) recordChildOutcome(
-	m *Machine, offset int, state EntryState, value []byte,
-) journal {
+func (d durableTask) recordChildOutcome(m *Machine, offset int, outcome childOutcome) journal {
 	journal := m.journalOf(d.rec)
 	entry := journal.at(offset)
 
-	recovered := state == EntryDone && entry.state() == EntryFailed && journal.unhandled(entry)
+	recovered := outcome.state == EntryDone && entry.state() == EntryFailed && journal.unhandled(entry)
 	if recovered && m.level >= LevelStepRules {
 		journal = d.undoChildFailure(m, journal, offset)
 		entry = journal.at(offset)
@@ -145,7 +150,8 @@ func (d durableTask) recordChildOutcome(
 
 	replacesFailure := recovered && d.rec.state == DeadLetter
 	if entry.state() == EntryPending || replacesFailure {
-		journal = d.finishEntry(m, journal, offset, state, value)
+		journal = d.finishEntry(m, journal, offset, outcome.state, outcome.value)
+		journal = d.noteChildTypes(m, journal, offset, outcome.typesLen)
 	}
 	return journal
 }

@@ -148,7 +148,9 @@ func (e *JournalEntry) Follow(child *Task, maxBytes int) {
 	e.Deadline = 0 // the child has been found
 	switch child.State {
 	case Completed:
-		e.end(EntryDone, child.FinishedAt, child.Result)
+		outcome := child.Outcome()
+		e.end(EntryDone, child.FinishedAt, outcome.Result)
+		e.TypesLen = outcome.TypesLen
 		if len(e.Value) > maxBytes {
 			e.Value = nil
 			e.Omitted = true

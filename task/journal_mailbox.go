@@ -348,7 +348,7 @@ func (d durableTask) keepForMessages(m *Machine) bool {
 
 	receivedNone := steps.messagesAtStart != 0 && sinceStart >= steps.messagesAtStart
 	if receivedNone {
-		m.fail(d.slot, d.rec, CausePermanent, neverReceived, 0 /* minDelay */)
+		m.fail(d.slot, d.rec, AttemptError{Cause: CausePermanent, Message: neverReceived}, 0 /* minDelay */)
 		return true
 	}
 	d.restartForMessages(m, unreceived, lastOrigin)

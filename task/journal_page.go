@@ -73,7 +73,7 @@ type JournalEntry struct {
 	PlainSleep bool   // as in JournalWrite; requires LevelStepRepairs
 	Supplied   bool   // the result came from CompleteStep; requires LevelStepRepairs
 	SaveNumber uint64 // as in JournalWrite; requires LevelStepRepairs
-	TypesLen   uint32 // as in JournalWrite; requires levelValueTypes
+	TypesLen   uint32 // as in JournalWrite; requires levelValueTypes, or levelResultTypes for a child
 
 	sum    uint32 // checksum of the value, if OnDisk is set
 	origin uint32 // the number in the value's key, if that is not Number
@@ -90,13 +90,7 @@ func (e *JournalEntry) Size() int {
 }
 
 // SplitValue divides Value into the value itself and its types, which are nil if it has none.
-func (e *JournalEntry) SplitValue() (value, types []byte) {
-	if e.TypesLen == 0 || len(e.Value) == 0 {
-		return e.Value, nil
-	}
-	at := len(e.Value) - int(e.TypesLen)
-	return e.Value[:at:at], e.Value[at:]
-}
+func (e *JournalEntry) SplitValue() (value, types []byte) { return splitTypes(e.Value, e.TypesLen) }
 
 // ref returns the field entryRef of the stored entry, whose meaning depends on the kind.
 func (e *JournalEntry) ref() uint64 {

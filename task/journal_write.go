@@ -448,7 +448,7 @@ func (w *JournalWrite) validRules() bool {
 		w.Run && !failure && !w.Interrupt,
 		w.PlainSleep && !NamesBackoff(w.Kind, w.Name),
 		w.SaveNumber != 0 && w.Kind != EntryCheckpoint,
-		w.TypesLen != 0 && (!w.Kind.hasTypes() || w.Failed || w.Interrupt),
+		w.TypesLen != 0 && (!w.Kind.hasTypes() || w.Kind == EntryChild || w.Failed || w.Interrupt),
 		w.TypesLen != 0 && int(w.TypesLen) >= len(w.Value):
 		return false
 	}

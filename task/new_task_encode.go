@@ -50,6 +50,8 @@ const (
 	hasCost
 	hasValueTypes // the journal field of levelValueTypes
 	hasInputs
+	hasFormerKinds
+	hasParentTypes // the sizes of the types in the parents' results
 
 	presenceEnd // the lowest unassigned bit
 )
@@ -89,6 +91,8 @@ func (t *NewTask) presence() uint64 {
 	set(hasCost, t.Cost != 0)
 	set(hasValueTypes, t.usesValueTypes())
 	set(hasInputs, t.Inputs != nil)
+	set(hasFormerKinds, len(t.FormerKinds) != 0)
+	set(hasParentTypes, t.hasTypedParent())
 	return present
 }
 
@@ -187,6 +191,12 @@ func (t *NewTask) append(b []byte) []byte {
 	}
 	if present&hasInputs != 0 {
 		b = t.Inputs.append(b)
+	}
+	if present&hasFormerKinds != 0 {
+		b = t.appendFormerKinds(b)
+	}
+	if present&hasParentTypes != 0 {
+		b = t.appendParentTypes(b)
 	}
 	return b
 }
@@ -290,6 +300,12 @@ func (t *NewTask) read(r *reader) {
 	}
 	if present&hasInputs != 0 {
 		t.Inputs = r.inputs()
+	}
+	if present&hasFormerKinds != 0 {
+		t.readFormerKinds(r)
+	}
+	if present&hasParentTypes != 0 {
+		t.readParentTypes(r)
 	}
 
 	// These options are booleans, so the presence bit is the whole value.

@@ -281,7 +281,7 @@ func (w *needWalk) yieldImport(imported *ImportedTask) {
 
 	need := w.needOfTask(&task)
 	for i := range imported.Errors {
-		need.Adds.MemoryBytes += uint64(len(imported.Errors[i].Message))
+		need.Adds.MemoryBytes += uint64(len(imported.Errors[i].Message) + len(imported.Errors[i].Detail))
 	}
 	w.yield(need)
 }

@@ -155,7 +155,7 @@ func (l *Loader) repairParents() {
 			parent.hash = 0
 			l.repair.note("task %v is live: dropped its stored outcome", id)
 		case !live && !parent.ended:
-			m.keepOutcome(id, None, "" /* name */, nil /* result */)
+			m.keepOutcome(ParentOutcome{ID: id, State: None})
 			l.repair.note("task %v is lost: its dependents treat it as deleted", id)
 		default:
 			continue

@@ -16,8 +16,11 @@ type KindDigest uint64
 
 // Add returns the digest with one more task of the given kind. It is part of the on-disk formats.
 func (k KindDigest) Add(kind string) KindDigest {
-	return max(k+KindDigest(xxhash.Sum64String(kind)), 1)
+	return max(k+kindDigestOf(kind), 1)
 }
+
+// kindDigestOf returns what one task of a kind adds to a digest.
+func kindDigestOf(kind string) KindDigest { return KindDigest(xxhash.Sum64String(kind)) }
 
 // KindsOf returns the digest of the tasks that a command enqueues, now or as callbacks.
 func KindsOf(cmd Command) (kinds KindDigest) {
@@ -28,9 +31,12 @@ func KindsOf(cmd Command) (kinds KindDigest) {
 // contradicts reports whether both digests are known, and differ.
 func (k KindDigest) contradicts(other KindDigest) bool { return k != 0 && other != 0 && k != other }
 
-// tagKinds is the only tag in the tails of Request and of the records of responses, and the first in
-// those of unique windows.
+// tagKinds is the only tag in the tails of the records of responses, and the first in those of
+// Request and of unique windows.
 const tagKinds = 1
+
+// tagRenames is the second tag in the tail of a Request.
+const tagRenames = 2
 
 // kindsVersion is the version of the record of a response or a unique window that has a tail.
 const kindsVersion = 2
@@ -67,5 +73,26 @@ func (r *reader) kinds(version byte) (k KindDigest) {
 	return k
 }
 
-func (c *Request) appendTags(b []byte) []byte  { return c.Kinds.appendTags(b) }
-func (c *Request) readTag(tag byte, r *reader) { c.Kinds.readTag(tag, r) }
+func (c *Request) appendTags(b []byte) []byte {
+	b = c.Kinds.appendTags(b)
+	if len(c.Renames) > 0 {
+		b = append(b, tagRenames)
+		b = c.Renames.append(b)
+	}
+	return b
+}
+
+func (c *Request) readTag(tag byte, r *reader) {
+	if tag == tagRenames {
+		c.Renames = r.renames()
+	} else {
+		c.Kinds.readTag(tag, r)
+	}
+}
+
+func (c *Request) level() uint32 {
+	if len(c.Renames) > 0 {
+		return levelFormerKinds
+	}
+	return BaseLevel
+}

@@ -75,6 +75,7 @@ type Task struct {
 	LostLeases    uint16         // consecutive leases that ended without an outcome; see MaxLostLeases
 	Unreached     Unreached      // set while its leases end without reaching the handler
 	Result        []byte
+	ResultTypes   []byte // see result_types.go
 	Progress      ProgressNote
 
 	// Its batch, and the handling of its failure.

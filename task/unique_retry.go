@@ -61,7 +61,7 @@ func (m *Machine) outdateHolder(key uniqueKey, task *NewTask) {
 	if !m.outdates(task) {
 		return
 	}
-	if holder := m.liveHolder(key); holder != nil && m.kindOf(holder) == task.Kind {
+	if holder := m.liveHolder(key); holder != nil && !m.isOtherKind(holder, task) {
 		m.markOutdated(holder)
 	}
 }
@@ -156,7 +156,14 @@ func (d *deadHolders) outdate(m *Machine, task *NewTask) {
 		return
 	}
 
-	series := seriesOf(task.Queue, task.Kind, task.UniqueKey)
+	d.outdateSeries(m, seriesOf(task.Queue, task.Kind, task.UniqueKey))
+	for _, kind := range m.formerKindsOf(task) {
+		d.outdateSeries(m, seriesOf(task.Queue, kind, task.UniqueKey))
+	}
+}
+
+// outdateSeries marks the dead letters of one series.
+func (d *deadHolders) outdateSeries(m *Machine, series uniqueKey) {
 	var outdated []deadHolder
 	for entry := range d.entries.From(deadHolder{series: series}) {
 		if entry.series != series {

@@ -7,7 +7,7 @@ func (v View) HeldByOtherKind(task *NewTask, holder ID) bool {
 		return false
 	}
 	entry := v.m.unique[makeUniqueKey(queue.number, task.UniqueKey)]
-	return entry.holder == holder && v.m.isHeldByOtherKind(entry, task.Kind)
+	return entry.holder == holder && v.m.isHeldByOtherKind(entry, task)
 }
 
 // KeyWindow returns the holder of a unique key and the end of the key's window. Both are 0 unless a

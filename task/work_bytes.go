@@ -64,9 +64,9 @@ const parentOverhead = 192
 // Size approximates the bytes of a task's variable fields, including a payload that is on disk. Of
 // the journal, it counts only the part that a task from the history holds.
 func (t *Task) Size() int {
-	n := int(t.PayloadLen) + len(t.Result) + len(t.journal) + len(t.Progress.Message) + t.Failure.Size()
+	n := int(t.PayloadLen) + len(t.Result) + len(t.ResultTypes) + len(t.journal) + len(t.Progress.Message) + t.Failure.Size()
 	for i := range t.Errors {
-		n += len(t.Errors[i].Message) + len(t.Errors[i].Step)
+		n += len(t.Errors[i].Message) + len(t.Errors[i].Detail) + len(t.Errors[i].Step)
 	}
 	for _, l := range t.Labels {
 		n += len(l.Key) + len(l.Value)

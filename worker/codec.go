@@ -28,7 +28,7 @@ type coder struct {
 var ErrPlain = errors.New("this worker takes encrypted tasks only")
 
 // EncodesResult reports whether the client's codec encodes the task's result, for example to
-// encrypt it. Errors are never encoded.
+// encrypt it. The message of an error is never encoded.
 func (t *RawTask) EncodesResult() bool {
 	if t.encode == nil {
 		return false

@@ -98,6 +98,7 @@ func (lt *leaseTable) fillOutcomes(req *rowlockv1.WorkRequest) {
 func outcomeBytes(outcome *rowlockv1.Outcome) int {
 	bytes := len(outcome.GetCompleted())
 	bytes += len(outcome.GetFailed().GetMessage())
+	bytes += len(outcome.GetFailed().GetDetail())
 	bytes += len(outcome.GetSuspended().GetEntries()) * binary.MaxVarintLen32
 	bytes += len(outcome.GetHoldKey().GetReason())
 	for _, name := range outcome.GetMissedSteps() {

@@ -33,7 +33,7 @@ var (
 // Permanent wraps an error that must not be retried, so that the task is dead-lettered. It returns
 // nil if err is nil.
 //
-// A worker with payload keys stores most errors as their type. The text of err is stored as it is,
+// A worker with payload keys encrypts the text of most errors. The text of err is stored as it is,
 // unencrypted.
 func Permanent(err error) error {
 	if err == nil {

@@ -7,6 +7,7 @@ import (
 	"reflect"
 
 	"github.com/rowlock/rowlock/internal/base/excerpt"
+	"github.com/rowlock/rowlock/worker/internal/disclose"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
@@ -45,11 +46,33 @@ func readable(err error) (safe error) {
 func (o Outcome) detached(j *journal.Journal) Outcome {
 	switch {
 	case o.Kind == Failed, o.Kind == FailedForGood:
-		o.Err = statusError(j.Conceal("the attempt failed", o.Err, textOf(o.Err)))
+		message := textOf(o.Err)
+		stored := j.Conceal("the attempt failed", o.Err, message)
+		full := clip(disclose.Detail(o.Err, message), maxErrorBytes)
+		o.Err = statusError(stored)
+		if stored != full {
+			o.Err = &concealedError{stored: stored, detail: j.EncryptError(full)}
+		}
 	case o.Err != nil:
 		o.Err = statusError(textOf(o.Err))
 	}
 	return o
+}
+
+// concealedError is the error of an attempt whose full text is stored only in encrypted form.
+type concealedError struct {
+	stored string // what may be disclosed
+	detail []byte // may be nil
+}
+
+func (e *concealedError) Error() string { return e.stored }
+
+// detailOf returns the encrypted text of a detached error, or nil.
+func detailOf(err error) []byte {
+	if concealed, ok := errors.AsType[*concealedError](err); ok {
+		return concealed.detail
+	}
+	return nil
 }
 
 // errExited is the error of a handler that called runtime.Goexit.

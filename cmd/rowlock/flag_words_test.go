@@ -77,7 +77,7 @@ func TestFieldsHaveFlags(t *testing.T) {
 		message proto.Message
 		not     string // fields that the command does not set
 	}{
-		{"enqueue mail", &rowlockv1.NewTask{}, "ref payload_json backoff added_by"},
+		{"enqueue mail", &rowlockv1.NewTask{}, "ref payload_json backoff added_by former_kinds"},
 		{"schedule put s q", &rowlockv1.ScheduleSpec{}, ""},
 		{"schedule put s q", &rowlockv1.PutScheduleRequest{}, "spec misfire task paused dry_run skip_if_ended request_id schedule " +
 			"revision next_at next_due_at next_times queued_at live_task_ids live_workflow_ids live_batch_ids health live_tasks created_at updated_at runs failures ended description " +

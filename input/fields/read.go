@@ -171,6 +171,8 @@ type Reader struct {
 	// message m reports such a field as unset, so the caller could not otherwise tell it from an
 	// omitted field.
 	OnZero func(m protoreflect.Message, field protoreflect.FieldDescriptor)
+	// OnNull, if set, is called for each field that the text sets to null, which leaves it unset.
+	OnNull func(m protoreflect.Message, field protoreflect.FieldDescriptor)
 
 	limit Limit // set by ReadLimited; nil means no limit
 }
@@ -350,6 +352,9 @@ func (r Reader) readMember(
 	message protoreflect.Message, field protoreflect.FieldDescriptor, name string, raw []byte,
 ) error {
 	if isNull(raw) {
+		if r.OnNull != nil {
+			r.OnNull(message, field)
+		}
 		return nil // null is the same as an omitted field
 	}
 

@@ -154,6 +154,11 @@ func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient)
 		req.FirstSentAt = timestamppb.New(l.sentAt)
 	}
 	resp, err := tasks.Enqueue(ctx, req)
+	if lacksLevel(err) && len(l.newTask.GetFormerKinds()) > 0 {
+		// The row's writer cannot know the cluster's level, so the relay leaves them out for it.
+		l.newTask.FormerKinds = nil
+		return l.send(ctx, tasks)
+	}
 	if err != nil {
 		return l.recordFailure(err)
 	}
@@ -173,6 +178,13 @@ func (l *outboxRow) recordResult(result *rowlockv1.Status) {
 		// If an earlier request had succeeded, the servers would have replayed its response.
 		l.notApplied = true
 	}
+}
+
+// lacksLevel reports whether a request was refused because the cluster's feature level is too low
+// for one of its fields.
+func lacksLevel(err error) bool {
+	failure, answered := errors.AsType[*client.Error](err)
+	return answered && failure.Reason == "feature_level" && !mayBeApplied(err)
 }
 
 // mayBeApplied reports whether a request that failed with err may nevertheless have been applied.

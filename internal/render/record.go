@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -68,6 +69,9 @@ func (t Task) Proto() (*rowlockv1.Task, error) {
 	if t.ResultDropped {
 		p.Result = []byte(largevalue.Dropped)
 	}
+	for i, e := range t.Errors {
+		p.Errors[i].Detail = slices.Concat([]byte(e.Detail), e.DetailBase64) // it has at most one
+	}
 	p.PayloadBytes = 0 // users who edit a payload need not update its length
 	p.HeartbeatAt = nil
 	p.NominalAt = nil
@@ -92,6 +96,11 @@ func (t *Task) check() error {
 	err := cmp.Or(atMostOne("payload", t.Payload, t.PayloadBase64), atMostOne("result", t.Result, t.ResultBase64), t.Journal.check())
 	if err != nil {
 		return err
+	}
+	for i, e := range t.Errors {
+		if err := atMostOne("detail", []byte(e.Detail), e.DetailBase64); err != nil {
+			return fmt.Errorf("errors[%d].%w", i, err)
+		}
 	}
 	for i, d := range t.Dependencies {
 		if _, known := rowlockv1.Dependency_When_value[d.When]; !known {

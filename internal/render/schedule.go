@@ -75,6 +75,7 @@ type Template struct {
 	UniqueKey       string            `json:"unique_key,omitempty"`
 	UniqueMode      string            `json:"unique_mode,omitempty"`
 	UniqueWindow    float64           `json:"unique_window_seconds,omitempty"`
+	FormerKinds     []string          `json:"former_kinds,omitempty"`
 	FairKey         string            `json:"fair_key,omitempty"`
 	Labels          map[string]string `json:"labels,omitempty"`
 	TraceContext    string            `json:"trace_context,omitempty"`
@@ -261,6 +262,7 @@ func (m Template) options(t *Table, indent string) {
 	pair("unique key", m.UniqueKey)
 	pair("unique mode", hyphens(m.UniqueMode))
 	pair("unique window", seconds(m.UniqueWindow))
+	pair("former kinds", strings.Join(m.FormerKinds, ", "))
 	pair("debounce max", seconds(m.DebounceMax))
 	pair("fair key", m.FairKey)
 	pair("singleton key", m.SingletonKey)

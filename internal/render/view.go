@@ -20,7 +20,7 @@ var rules = view.NewRules(
 
 	view.Complete((*Alert).complete), view.Complete((*GroupTask).complete), view.Complete((*Node).complete),
 	view.Complete((*QueueWeight).complete), view.Complete((*Schedule).complete), view.Complete((*Task).complete),
-	view.Complete((*Template).complete), view.Complete((*Worker).complete),
+	view.Complete((*TaskError).complete), view.Complete((*Template).complete), view.Complete((*Worker).complete),
 	view.Complete(completeHealth[rowlockv1.QueueHealth]), view.Complete(completeHealth[rowlockv1.ScheduleHealth]),
 )
 

@@ -25,7 +25,11 @@ func checkJSON[M proto.Message, V any](t *testing.T, convert func(M) V, omitted 
 // TestNoFieldIsLost fails when the API gains a field that the command line's JSON does not show.
 func TestNoFieldIsLost(t *testing.T) {
 	type omitted = apifields.Omitted
-	checkJSON(t, NewTask, omitted{"only a lease has them": "Journal.version Journal.unchanged", "only a request sets it": "Dependency.ref"})
+	checkJSON(t, NewTask, omitted{
+		"only a lease has them":  "Journal.version Journal.unchanged",
+		"only a request sets it": "Dependency.ref",
+		"only Python reads them": "Task.result_types",
+	})
 	const onlyApply = "only 'rowlock apply' reads them"
 	checkJSON(t, NewAlert, omitted{onlyApply: "Declaration.fields Declaration.owns_pause Alert.url_digest"})
 	checkJSON(t, NewBatch, omitted{"the error is a released string": "Status.code Status.reason"})
@@ -46,7 +50,7 @@ func TestNoFieldIsLost(t *testing.T) {
 	checkJSON(t, NewToken, nil)
 	checkJSON(t, NewWorker, omitted{
 		"the error is a released string": `TaskError.at TaskError.attempt TaskError.cause TaskError.worker_id TaskError.summary
-			TaskError.step TaskError.step_attempt`,
+			TaskError.step TaskError.step_attempt TaskError.detail TaskError.detail_dropped`,
 	})
 	checkJSON(t, NewWorkflow, nil)
 	checkJSON(t, one[AuditRecord, pb.AuditRecord], omitted{"changed and changes have them": "AuditRecord.operation_id AuditRecord.changed_tasks"})
@@ -66,6 +70,6 @@ func TestNoFieldIsLostInAnExport(t *testing.T) {
 			Task.missed_steps Task.running_step TaskError.summary`,
 		"an import derives it from the name, unless it is false": "JournalEntry.backoff",
 		"an import ignores them": `Task.payload_bytes Task.heartbeat_at Task.nominal_at Task.progress Task.redacted Task.token Task.fingerprint
-			Task.ref Task.callback_of Task.callback`,
+			Task.ref Task.callback_of Task.callback Task.result_types`,
 	})
 }

@@ -59,7 +59,7 @@ var visibleText = map[protoreflect.Name]string{
 	"MemberProblem":               "code message",
 	"MemberState":                 "problem api_address version",
 	"MemoryStatus":                "limited_by",
-	"NewTask": `queue kind unique_key fair_key labels trace_context depends_on singleton_key require sticky_key ref
+	"NewTask": `queue kind former_kinds unique_key fair_key labels trace_context depends_on singleton_key require sticky_key ref
 		batch_id`,
 	"Operation":           "id name message",
 	"OperationError":      "task_id",

@@ -114,7 +114,7 @@ func importedEntry(in *pb.JournalEntry) (e task.JournalEntry, err error) {
 	if err = CheckEntryName(e.Name); err != nil {
 		return e, err
 	}
-	if e.Value, e.TypesLen, err = withTypes(e.Value, in.GetValueTypes()); err != nil {
+	if e.Value, e.TypesLen, err = withTypes("value", e.Value, in.GetValueTypes()); err != nil {
 		return e, err
 	}
 	e.PlainSleep = isPlainSleep(e.Kind, e.Name, in.Backoff)

@@ -17,6 +17,7 @@ const (
 	MaxBatchBytes    = 4 << 20 // total size of those tasks
 	MaxHeld          = 4096    // leases of one worker; the state machine's limit
 	MaxKind          = 128
+	maxFormerKinds   = 32
 	MaxUniqueKey     = 256
 	MaxFairKey       = 128
 	MaxSingletonKey  = 256
@@ -47,7 +48,8 @@ const (
 // newTaskOverhead is the fixed size that SizeOf adds for each task.
 const newTaskOverhead = 64
 
-// SizeOf estimates the size of a task in a log entry.
+// SizeOf estimates the size of a task in a log entry. It omits the former kinds, which a retry of the
+// request may add.
 func SizeOf(t *task.NewTask) int {
 	n := newTaskOverhead + len(t.Payload) + len(t.Queue) + len(t.Kind) + len(t.UniqueKey) + len(t.FairKey) +
 		len(t.TraceContext) + 8*(len(t.DependsOn)+len(t.Edges)+len(t.Backoff.Delays))

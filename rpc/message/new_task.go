@@ -165,6 +165,9 @@ func convertFields(out *task.NewTask, t *pb.NewTask) error {
 	if err := setUnique(out, t); err != nil {
 		return err
 	}
+	if err := setFormerKinds(out, t); err != nil {
+		return err
+	}
 	if err := setOnFailure(out, t); err != nil {
 		return err
 	}
@@ -287,6 +290,21 @@ func setDebounce(out *task.NewTask, t *pb.NewTask) (err error) {
 	case out.MaxWait != 0 && out.MaxWait < out.Delay:
 		return fault.Invalid("debounce_max_seconds must not be below delay_seconds")
 	}
+	return nil
+}
+
+// setFormerKinds validates and converts the kinds that a task had before it was renamed.
+func setFormerKinds(out *task.NewTask, t *pb.NewTask) error {
+	kinds := t.GetFormerKinds()
+	if len(kinds) > maxFormerKinds {
+		return fault.OverLimit("former_kinds", len(kinds), "kinds", maxFormerKinds, "remove the oldest")
+	}
+	for i, kind := range kinds {
+		if len(kind) > MaxKind || hasControl(kind) {
+			return fault.Invalid("former_kinds[%d] must have at most %d bytes, and no control character", i, MaxKind)
+		}
+	}
+	out.FormerKinds = kinds
 	return nil
 }
 

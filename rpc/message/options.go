@@ -58,6 +58,7 @@ var uniqueModes = [...]pb.UniqueMode{
 func ViewTemplate(t *task.NewTask, payload bool) *pb.NewTask {
 	out := &pb.NewTask{DelaySeconds: Seconds(t.Delay), TtlSeconds: Seconds(t.TTL), DebounceMaxSeconds: Seconds(t.MaxWait)}
 	copyTemplateOptions(out, t)
+	out.FormerKinds = t.FormerKinds
 	if payload {
 		out.Payload = t.Payload
 	}

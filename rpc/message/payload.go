@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/task"
 )
 
 // The state machine stores payloads and results as opaque bytes. JSON requests carry bytes in
@@ -20,9 +21,13 @@ func Payload(payload []byte, value *structpb.Value) ([]byte, error) {
 	return bytesOrJSON("payload", payload, value, MaxValueBytes)
 }
 
-// Result is like Payload for a task's result.
-func Result(result []byte, value *structpb.Value) ([]byte, error) {
-	return bytesOrJSON("result", result, value, MaxValueBytes)
+// SetResult validates the result of a completion and its types, and sets them in out.
+func SetResult(out *task.Outcome, result []byte, value *structpb.Value, types []byte) (err error) {
+	if result, err = bytesOrJSON("result", result, value, MaxValueBytes); err != nil {
+		return err
+	}
+	out.Data, out.TypesLen, err = withTypes("result", result, types)
+	return err
 }
 
 // bytesOrJSON returns data, or the encoding of value if that is set instead. The result has at

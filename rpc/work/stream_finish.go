@@ -65,7 +65,7 @@ func outcomeBytes(outcome *task.Outcome) int {
 		fixedFields  = 32 // the task ID, the token and the other numbers
 		lengthPrefix = 2  // a varint below 16 KiB
 	)
-	size := fixedFields + len(outcome.Data)
+	size := fixedFields + len(outcome.Data) + len(outcome.Detail)
 	size += len(outcome.Await) * binary.MaxVarintLen32
 	size += len(outcome.MissedSteps) * (lengthPrefix + task.MaxEntryName)
 	if outcome.Hold != nil {

@@ -57,28 +57,37 @@ func (c *capture) succeeded() error {
 }
 
 // failed keeps the standard output of a program that has no result, and adds the end of what it
-// printed to err. With payload keys, only the task's output has that.
+// printed to err. With payload keys, only the error's encrypted detail has that.
 func (c *capture) failed(ctx context.Context, err error) error {
 	c.keepStdout()
 	if journal.From(ctx).HasKeys() {
-		return disclose.Whole(err)
+		return disclose.WithPrivate(err, c.quote(true /* mayQuoteStdout */))
 	}
+
+	// Standard output may be part of a result. A codec encodes results and task output, but not the
+	// messages of errors.
+	switch text := c.quote(!c.task.EncodesResult()); {
+	case text != "":
+		return fmt.Errorf("%w: %s", err, text)
+	case len(bytes.TrimSpace(c.stdout.bytes)) > 0:
+		return fmt.Errorf("%w (see the task's output)", err)
+	}
+	return err
+}
+
+// quote returns the end of what the program printed: its standard error, or else its standard output
+// if that is text.
+func (c *capture) quote(mayQuoteStdout bool) string {
 	text := bytes.TrimSpace(c.stderr.bytes)
-	if len(text) == 0 {
-		text = bytes.TrimSpace(c.stdout.bytes)
-		text = text[max(0, len(text)-errorTail):]
-		// Standard output may be part of a result. Unlike results and task output, errors are not
-		// encrypted.
-		if len(text) > 0 && (c.task.EncodesResult() || bytes.IndexByte(text, 0) >= 0) {
-			return fmt.Errorf("%w (see the task's output)", err)
-		}
-	} else if c.live && !c.task.EncodesResult() {
-		text = withStdout(text, bytes.TrimSpace(c.stdout.bytes))
+	stdout := bytes.TrimSpace(c.stdout.bytes)
+	switch end := stdout[max(0, len(stdout)-errorTail):]; {
+	case !mayQuoteStdout:
+	case len(text) == 0 && bytes.IndexByte(end, 0) < 0:
+		text = end
+	case len(text) > 0 && c.live:
+		text = withStdout(text, stdout)
 	}
-	if len(text) == 0 {
-		return err
-	}
-	return fmt.Errorf("%w: %s", err, strings.ToValidUTF8(string(text), "?"))
+	return strings.ToValidUTF8(string(text), "?")
 }
 
 // withStdout adds the last lines of stdout to stderr, because cron jobs often print their error

@@ -100,7 +100,7 @@ func TestEveryFieldIsKnown(t *testing.T) {
 			confirms_failures forget forget_prefix interrupt queue payload priority delay_seconds max_attempts timeout_seconds unique_key
 			unique_mode unique_window_seconds fair_key labels trace_context singleton_key ordered depends_on dependencies run_at run stopped attempt
 			save_number delay_requested`
-		neverSent = "value_json value_types payload_json ref added_by"
+		neverSent = "value_json value_types payload_json ref added_by former_kinds"
 		// A child gets one attempt as soon as it is ready, on a worker that has every label and never dies.
 		noEffect = "task_id token backoff ttl_seconds batch_id on_parent_failure debounce_max_seconds max_worker_deaths"
 	)

@@ -29,6 +29,7 @@ import (
 //   - The OpenAPI description puts a route's fields either in the body or in the query. Any other
 //     unknown name in that place is refused. In the other place it is ignored, except that a route
 //     that is marked as destructive refuses it if it has a value.
+//   - A criterion of a bulk operation that is present but empty is refused (criteria.go).
 type writeDecoder struct {
 	route     *route
 	http      *http.Request
@@ -42,6 +43,8 @@ type writeDecoder struct {
 	// message cannot tell those from unset fields, so a different value in the query would go
 	// unnoticed. For example, the body {"dry_run": false} conflicts with the query ?dry_run=true.
 	explicitZeros map[messageField]bool
+	// emptyCriterion names a field of the request's selection that is given without a value, if any.
+	emptyCriterion protoreflect.Name
 }
 
 // A messageField is a field of one message.
@@ -82,7 +85,7 @@ func (d *writeDecoder) decode(body []byte, limit fields.Limit) (err error) {
 	if err := d.mergePathValue(); err != nil {
 		return fault.Invalid("%v", err)
 	}
-	return nil
+	return d.checkCriteria()
 }
 
 // addToQuery adds the parameters of a query or a form to d.query. If strict is set, unknown
@@ -137,6 +140,10 @@ func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
 		}
 	}
 
+	if _, ok := d.request.Interface().(selecting); ok {
+		reader.OnNull = d.noteEmpty
+		reader.OnZero = d.noteEmpty
+	}
 	if len(d.query) > 0 {
 		// Recording only the query's fields keeps d.explicitZeros small in a large batch.
 		inQuery := map[protoreflect.FieldDescriptor]bool{}
@@ -148,6 +155,7 @@ func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
 
 		d.explicitZeros = map[messageField]bool{}
 		reader.OnZero = func(m protoreflect.Message, field protoreflect.FieldDescriptor) {
+			d.noteEmpty(m, field)
 			if inQuery[field] {
 				d.explicitZeros[messageField{m.Interface(), field}] = true
 			}
@@ -183,6 +191,9 @@ func (d *writeDecoder) mergeQuery() error {
 		}
 
 		field := path[len(path)-1]
+		if !from.Has(field) {
+			d.noteEmpty(from, field)
+		}
 		agrees := d.copyField(from, to, field)
 		if !agrees {
 			return fmt.Errorf("%s%s has different values in the query and the body: send it once",

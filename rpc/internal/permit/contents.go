@@ -92,6 +92,7 @@ func removeContents(message proto.Message) {
 	case *pb.Task:
 		m.Payload = nil
 		m.Result = nil
+		m.ResultTypes = nil
 		m.Redacted = new(true)
 	case *pb.NewTask:
 		m.Payload = nil
@@ -114,6 +115,7 @@ func removeContents(message proto.Message) {
 	case *pb.TaskError:
 		hide(&m.Message)
 		m.Summary = nil
+		m.Detail = nil
 	case *pb.FailedTask:
 		hide(&m.Error)
 	case *pb.Progress:

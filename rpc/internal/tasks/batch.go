@@ -134,7 +134,7 @@ func (s *BatchService) propose(ctx context.Context, id task.ID, requestID string
 	if err := message.CheckRequestID(requestID); err != nil {
 		return task.Item{}, err
 	}
-	res, err := node.Propose(ctx, s.node, onceFor(requestID, task.KindsOf(c), c), false)
+	res, err := node.Propose(ctx, s.node, onceFor(requestID, kindsOf(c), c), false)
 	if code, ok := errors.AsType[task.Code](err); ok {
 		return task.Item{}, &fault.Batch{ID: id, Code: code}
 	}

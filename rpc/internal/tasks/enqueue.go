@@ -89,7 +89,7 @@ func (s *Service) enqueueParts(
 	call := enqueueCall{req: req}
 	hasID := req.GetRequestId() != ""
 	if hasID {
-		call.kinds = task.KindsOf(&task.Enqueue{Tasks: tasks})
+		call.kinds = kindsOf(&task.Enqueue{Tasks: tasks})
 	}
 
 	// Propose one command per part.
@@ -159,7 +159,7 @@ func (s *Service) tasksToEnqueue(
 // enqueueCall builds the commands of one Enqueue request.
 type enqueueCall struct {
 	req   *pb.EnqueueRequest
-	kinds task.KindDigest // of the whole request, because a retry may be split differently
+	kinds requestKinds // of the whole request, because a retry may be split differently
 }
 
 // command returns the command for one part of the request.

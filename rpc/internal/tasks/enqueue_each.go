@@ -56,7 +56,7 @@ func (s *Service) enqueueEach(ctx context.Context, req *pb.EnqueueRequest) ([]*p
 	for i, id := range req.GetRequestIds() {
 		alone := tasks[i : i+1]
 		calls[i].req = &pb.EnqueueRequest{RequestId: id}
-		calls[i].kinds = task.KindsOf(&task.Enqueue{Tasks: alone})
+		calls[i].kinds = kindsOf(&task.Enqueue{Tasks: alone})
 		commands[i] = calls[i].command(0, alone)
 	}
 	results, overQuota, err := node.SubmitUnrelated(ctx, s.node, commands)

@@ -243,6 +243,11 @@ func (p *taskPage) add(t *task.Task) {
 		short := *t
 		short.Payload = slices.Clone(t.Payload[:min(len(t.Payload), p.preview)])
 		short.Result = nil
+		short.ResultTypes = nil
+		short.Errors = slices.Clone(t.Errors)
+		for i := range short.Errors {
+			short.Errors[i].Detail = ""
+		}
 		t = &short
 	}
 	p.tasks = append(p.tasks, message.ViewTask(t, p.omit))

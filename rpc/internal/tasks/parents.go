@@ -64,13 +64,17 @@ func (k *parentResolver) completed(t *task.NewTask, parent *task.Task) {
 		t.ParentsDone = append(t.ParentsDone, parent.ID)
 		return
 	}
-	o := task.ParentOutcome{ID: parent.ID, Ref: parent.Ref, State: parent.State, Result: parent.Result}
-	if len(o.Result) > k.resultBudget {
-		o.Result = nil
-		o.Omitted = true
+	t.Ended = append(t.Ended, k.outcomeOf(parent))
+}
+
+// outcomeOf returns the outcome of a completed parent, with its result if the budget allows it.
+func (k *parentResolver) outcomeOf(parent *task.Task) task.ParentOutcome {
+	outcome := parent.Outcome()
+	if len(outcome.Result) > k.resultBudget {
+		outcome.Omit()
 	}
-	k.resultBudget -= len(o.Result)
-	t.Ended = append(t.Ended, o)
+	k.resultBudget -= len(outcome.Result)
+	return outcome
 }
 
 // importedParent looks up a parent of the imported task t, and reports whether it exists. If the
@@ -83,13 +87,7 @@ func (k *parentResolver) importedParent(t *task.NewTask, id task.ID) (there bool
 	case !ok:
 		t.Ended = append(t.Ended, task.ParentOutcome{ID: id})
 	case parent.State == task.Completed:
-		o := task.ParentOutcome{ID: id, Ref: parent.Ref, State: parent.State, Result: parent.Result}
-		if len(o.Result) > k.resultBudget {
-			o.Result = nil
-			o.Omitted = true
-		}
-		k.resultBudget -= len(o.Result)
-		t.Ended = append(t.Ended, o)
+		t.Ended = append(t.Ended, k.outcomeOf(&parent))
 	case parent.State == task.Cancelled:
 		t.Ended = append(t.Ended, task.ParentOutcome{ID: id, Ref: parent.Ref, State: parent.State})
 	}

@@ -25,8 +25,7 @@ func addInputs(v *raftfsm.View, t *task.Task, again *task.NewTask) error {
 			return err
 		}
 		if len(outcome.Result) > bytesLeft {
-			outcome.Result = nil
-			outcome.Omitted = true
+			outcome.Omit()
 		}
 		bytesLeft -= len(outcome.Result)
 		inputs.Parents = append(inputs.Parents, outcome)
@@ -51,9 +50,7 @@ func inputOf(v *raftfsm.View, t *task.Task, edge task.Edge) (task.ParentOutcome,
 	case err != nil:
 		return outcome, err
 	case parent.State.Finished():
-		outcome.State = parent.State
-		outcome.Result = parent.Result
-		return outcome, nil
+		return parent.Outcome(), nil
 	}
 
 	// The parent has left the history, or is live. The outcome of a live one counts only if it ends

@@ -84,7 +84,7 @@ func (s *StepService) proposeOne(ctx context.Context, requestID string, c task.C
 	if err := message.CheckRequestID(requestID); err != nil {
 		return task.Item{}, err
 	}
-	res, err := node.Propose(ctx, s.node, onceFor(requestID, task.KindsOf(c), c), false)
+	res, err := node.Propose(ctx, s.node, onceFor(requestID, kindsOf(c), c), false)
 	if err != nil {
 		return task.Item{}, err
 	}

@@ -110,7 +110,7 @@ func (s *StepService) rewind(ctx context.Context, request string, c *task.Rewind
 		err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
 			removed = v.RepeatedBy(c)
 			child, err := endedChild(v, c.ID, v.FailedChild(c))
-			c.Child = task.EndedChild{ID: child.ID, State: child.State, Result: string(child.Result)}
+			c.Child = task.EndedChild{ID: child.ID, State: child.State, Result: string(child.Result), TypesLen: child.TypesLen}
 			return err
 		})
 		if err != nil {
@@ -133,7 +133,7 @@ func endedChild(v *raftfsm.View, parent, id task.ID) (task.ParentOutcome, error)
 	case err != nil || !ok || !child.IsChildOf(parent):
 		return task.ParentOutcome{ID: id}, err
 	case child.State.Finished():
-		return task.ParentOutcome{ID: id, State: child.State, Result: child.Result}, nil
+		return child.Outcome(), nil
 	}
 	return task.ParentOutcome{}, nil
 }

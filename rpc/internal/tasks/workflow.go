@@ -53,7 +53,7 @@ func (s *WorkflowService) EnqueueGraph(ctx context.Context, req *pb.EnqueueGraph
 // outcome from the history and proposes the graph again.
 func (s *WorkflowService) proposeGraph(ctx context.Context, requestID string, cmd *task.EnqueueGraph) (task.Result, error) {
 	for round := 1; ; round++ {
-		request := onceFor(requestID, task.KindsOf(cmd), cmd)
+		request := onceFor(requestID, kindsOf(cmd), cmd)
 		results, err := node.Submit(ctx, s.node, []task.Command{request}, false)
 		if err != nil {
 			return task.Result{}, err

@@ -1,7 +1,8 @@
 // Package disclose decides what a worker with payload keys stores and logs of an error.
 //
-// Stored errors are not encrypted, and any error can quote a payload. An error is therefore reduced
-// to its type, unless it wraps one that names a text to disclose. All SDKs follow this rule.
+// An error's message is not encrypted, and any error can quote a payload. The message is therefore
+// reduced to the error's type, unless the error wraps one that names a text to disclose. The full text
+// is stored encrypted, as the error's detail. All SDKs follow this rule.
 package disclose
 
 import (
@@ -86,3 +87,27 @@ type disclosed struct {
 
 func (e *disclosed) Unwrap() error     { return e.error }
 func (e *disclosed) Disclosed() string { return e.text }
+
+// WithPrivate returns an error whose message may be disclosed, and whose detail also has the private
+// text. Unlike the message, that text reaches no middleware or trace.
+func WithPrivate(err error, text string) error { return &annotated{Whole(err), text} }
+
+// Detail returns the text to encrypt for an error with the given message.
+func Detail(err error, message string) (text string) {
+	defer func() {
+		if recover() != nil { // the error's methods are the program's code
+			text = message
+		}
+	}()
+	if a, ok := errors.AsType[*annotated](err); ok && a.private != "" {
+		return message + ": " + a.private
+	}
+	return message
+}
+
+type annotated struct {
+	error
+	private string
+}
+
+func (e *annotated) Unwrap() error { return e.error }

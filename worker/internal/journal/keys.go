@@ -7,6 +7,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/keyring"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/worker/internal/disclose"
 )
 
@@ -36,6 +37,20 @@ func (j *Journal) Conceal(title string, err error, message string) string {
 		fmt.Fprintf(j.attempt.Output.Output(), "rowlock: %s: %v\n", title, err)
 	}
 	return text
+}
+
+// EncryptError returns the detail to store with an error whose message Conceal has replaced. It
+// returns nil if the cluster cannot store one, or the codec does not encrypt it.
+func (j *Journal) EncryptError(message string) (detail []byte) {
+	if j.attempt.Task.GetFeatureLevel() < protocol.LevelEncryptedErrors {
+		return nil
+	}
+	defer func() { _ = recover() }() // the codec is the program's code
+	encoded, err := j.attempt.Codec.Encode(context.WithoutCancel(j.ctx), client.ErrorSubject, []byte(message))
+	if err != nil || string(encoded) == message {
+		return nil
+	}
+	return encoded
 }
 
 // Output has the output of a task.
