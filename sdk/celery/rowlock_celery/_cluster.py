@@ -94,7 +94,7 @@ class Cluster:
 
     def enqueue(self, tasks: list[Message], identity: Hashable = None) -> None:
         """Enqueue each task once, and raise the first error. `identity` is that of `Producer.enqueue`."""
-        for result in _plan.run(self._transport, self._producers.get().enqueue(tasks, None, identity=identity)):
+        for result in _plan.run(self._transport, self._producers.get().enqueue(tasks, identity=identity)):
             if isinstance(result, errors.RowlockError):
                 raise result
             if result.get("error"):

@@ -11,8 +11,8 @@ from functools import partial
 from typing import Any, NamedTuple, Protocol
 
 from rowlock import _fork
-from rowlock._heartbeat_process import HeartbeatProcess
 from rowlock._http import Message
+from rowlock._worker.heartbeat_process import HeartbeatProcess
 from rowlock.keyring import UnreadableError
 
 from rowlock_celery import _bus, _payload, _tasks

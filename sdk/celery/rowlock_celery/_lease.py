@@ -32,6 +32,8 @@ class Holder(Protocol):
 
     def conceals(self, lease: Lease, error: str) -> bool: ...
 
+    def detail_field(self, lease: Lease, error: str, disclosed: str) -> Message: ...
+
 
 @dataclass(eq=False)
 class Lease:
@@ -70,9 +72,13 @@ class Lease:
 
         An error that can quote the message needs `disclosed`, which a worker with payload keys stores in its place.
         """
+        message = _error_message(error, traceback)
+        failure: Message = {"message": message, "permanent": permanent}
         if disclosed and self.session.conceals(self, traceback or error):
-            error, traceback = disclosed, ""
-        self.session.end(self, {"failed": {"message": _error_message(error, traceback), "permanent": permanent}})
+            error = disclosed
+            failure["message"] = _error_message(disclosed, "")
+            failure |= self.session.detail_field(self, message, failure["message"])
+        self.session.end(self, {"failed": failure})
         return error
 
     def fail_with(self, problem: str, error: BaseException | None, *, permanent: bool = True) -> str:

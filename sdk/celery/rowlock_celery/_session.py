@@ -20,12 +20,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from itertools import islice
 
-from rowlock import errors
+from rowlock import _disclosure, _level, errors
 from rowlock._attempt import read_task
-from rowlock._disclosure import has_keys
-from rowlock._heartbeat_process import HeartbeatProcess
-from rowlock._http import Line, Message
-from rowlock._output import Output
+from rowlock._http import Message
+from rowlock._lines import Line
+from rowlock._worker.heartbeat_process import HeartbeatProcess
+from rowlock._worker.output import Output
 
 from rowlock_celery._cluster import Cluster
 from rowlock_celery._lease import Lease
@@ -43,7 +43,7 @@ CLOSE_WAIT = 15.0  # for the last outcomes
 
 MAX_PREFETCH = 1000
 MAX_HELD = 4000  # the servers allow 4,096 leases
-MAX_OUTCOMES = 180  # per request, which then stays below nginx's default limit
+MAX_OUTCOMES = 100  # per request, which then stays below nginx's default limit, even if all have errors with details
 
 
 class Session:
@@ -57,9 +57,13 @@ class Session:
     """
 
     def __init__(
-        self, cluster: Cluster, info: Message, on_leases: Callable[[list[Lease]], None], on_drain: Callable[[], None],
+        self,
+        cluster: Cluster,
+        info: Message,
+        on_leases: Callable[[list[Lease]], None],
+        on_drain: Callable[[], None],
         helper: HeartbeatProcess | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._cluster = cluster
         self._info = info
         self._on_leases = on_leases
@@ -176,7 +180,7 @@ class Session:
 
     def conceals(self, lease: Lease, error: str) -> bool:
         """Report whether the worker has payload keys. If so, add an error to the task's output, which is encrypted."""
-        if not has_keys(self._cluster.client.codec, lease.task["id"]):
+        if not _disclosure.has_keys(self._cluster.client.codec, lease.task["id"]):
             return False
         with self._lock:
             if not lease.is_over:
@@ -185,6 +189,12 @@ class Session:
                 self._output.write(task, error.rstrip("\n") + "\n")
                 self._output.end(task)
         return True
+
+    def detail_field(self, lease: Lease, error: str, disclosed: str) -> Message:
+        """Return the field of a failure that has its concealed text, encrypted, if the cluster stores that."""
+        if _level.of_lease(lease.task) < _level.ERROR_DETAIL:
+            return {}
+        return _disclosure.detail_field(self._cluster.client.codec, error, disclosed)
 
     # Stopping
 

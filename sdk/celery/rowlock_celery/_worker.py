@@ -14,7 +14,7 @@ from typing import Any
 from celery import bootsteps, signals
 from celery.worker import state
 from rowlock import errors
-from rowlock._heartbeat_process import HeartbeatProcess
+from rowlock._worker.heartbeat_process import HeartbeatProcess
 
 from rowlock_celery import _celery, _dead_letters, _revocation, _startup, _tasks, _url
 from rowlock_celery._cluster import Cluster

@@ -99,7 +99,7 @@ class Producing(Case):
         for _ in range(2):  # only the first one is a resend
             site.send("note", "first", task_id="fixed")
         self.assert_pending(site, 3)
-        with mock.patch("rowlock._producer.RESEND_WINDOW", 0):
+        with mock.patch("rowlock._delivery.RESEND_WINDOW", 0):
             self.send_without_a_response(site, "hourly", "fixed")
         site.send("note", "hourly", task_id="fixed")
         self.assert_pending(site, 5)

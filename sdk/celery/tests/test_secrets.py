@@ -24,6 +24,7 @@ class Secrets(Case):
 
         task = site.wait_for_state(site.send("decline", MARKER), "dead_letter")
         self.assertEqual(task["errors"][-1]["message"], "DeclinedError")
+        self.assertIn(MARKER, site.client.get(task["id"]).errors[-1].detail)
         until(lambda: MARKER in site.client.output(task["id"]), "the full error in the output")
 
         unreadable = site.client.enqueue("shop.note", MARKER.encode() + b"\xff", queue=site.queue)

@@ -14,7 +14,7 @@
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from rowlock import _api, hooks, outbox, steps
+from rowlock import client, hooks, outbox, steps
 from rowlock._version import __version__
 from rowlock.batches import BatchReceipt, NewBatch
 from rowlock.client import Client, Receipt, default_client, use_client
@@ -70,10 +70,11 @@ from rowlock.workflows import Graph, GraphReceipt
 def _eager_caller() -> Any:
     from rowlock._eager import Eager
 
-    return (caller := Eager()), caller.codec
+    caller = Eager()
+    return caller, caller.codec
 
 
-_api.eager_caller = _eager_caller
+client.clients.create_eager = _eager_caller
 
 if TYPE_CHECKING:
     from rowlock import testing as testing

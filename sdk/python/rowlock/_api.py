@@ -4,25 +4,16 @@ from __future__ import annotations
 
 import uuid
 from base64 import b64decode
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Protocol
 from urllib.parse import quote
-from weakref import WeakValueDictionary
 
 from rowlock import _plan, errors
 from rowlock._http import Caller, Message, Query, Transport
 from rowlock._patchable import Patchable
+from rowlock._values.stored import Encoded
 from rowlock.keyring import Codec
 from rowlock.options import NewTask
-
-eager_caller: Callable[[], tuple[Caller, Codec]]
-"""Creates the caller of an eager client. The package sets it, because eager mode is built on the client."""
-
-environment_clients: WeakValueDictionary[int, Any] = WeakValueDictionary()
-"""The clients that take their address from the environment, which a test block redirects."""
-
-test_blocks: list[Callable[[Any], None]] = []
-"""A function for each open test block. The last one gets every new client that takes its address from the environment."""
 
 OMITTED: Any = ...
 """The default of an argument for which a missing value would widen the call."""
@@ -104,9 +95,9 @@ def owner_of(message: Message) -> Message:
     return {"owner": (message.get("declared") or {}).get("owner")}
 
 
-def stored_result(task: Message) -> bytes:
-    """Return a task's result, or raise `DeniedError` if the servers have withheld it."""
+def stored_result(task: Message) -> Encoded:
+    """Return a task's result and its types as they are stored, or raise `DeniedError` if the servers have withheld it."""
     if task.get("redacted"):
         text = f"reading the result of task {task['id']} requires the reader role on queue {task['queue']!r}"
         raise errors.DeniedError(text, status="PERMISSION_DENIED")
-    return b64decode(task.get("result") or "")
+    return Encoded(b64decode(task.get("result") or ""), b64decode(task.get("result_types") or ""))

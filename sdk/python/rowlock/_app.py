@@ -12,7 +12,7 @@ from types import ModuleType
 from typing import Any
 
 from rowlock import _handlers, logs, periodic
-from rowlock._hosting import hosting
+from rowlock._worker.hosting import hosting
 from rowlock.discovery import discover
 from rowlock.tasks import Task, defined
 from rowlock.worker import Worker, default_name

@@ -14,12 +14,14 @@ from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from typing import Any
 
-from rowlock import _django, _django_transactions, _hooks, _trace, errors, outcome, records
+from rowlock import _django, _django_transactions, _hooks, _middleware, _trace, errors, outcome, records
 from rowlock._control import Control, wait_for_worker
 from rowlock._http import Message
 from rowlock._interrupt import Handler, Interrupted, Target, signal_allowed
 from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread, lent_loop
+from rowlock._values.results import DROPPED_TYPES
+from rowlock._values.stored import MAX_VALUE
 from rowlock.failure_handlers import FailureFunction
 from rowlock.keyring import Codec, UnreadableError
 from rowlock.outcome import Middleware, Outcome
@@ -35,24 +37,42 @@ def read_task(message: Message) -> RunningTask:
     get = message.get
     if related := get("related"):
         return records.read(RunningTask, {"priority": 0, **message, **related})
+    enqueued_at = get("enqueued_at")
     return RunningTask(
-        message["id"], get("queue", ""), get("kind", ""), b64decode(get("payload") or ""), int(message["token"]),
-        get("attempt", 1), get("max_attempts", 0), get("priority", 0), float(get("timeout_seconds") or 0),
-        records.read_time(at) if (at := get("enqueued_at")) else None,
-        get("labels") or {}, get("trace_context", ""), get("fair_key", ""), get("worker_deaths", 0),
-    )  # fmt: skip
+        id=message["id"],
+        queue=get("queue", ""),
+        kind=get("kind", ""),
+        payload=b64decode(get("payload") or ""),
+        token=int(message["token"]),
+        attempt=get("attempt", 1),
+        max_attempts=get("max_attempts", 0),
+        priority=get("priority", 0),
+        timeout_seconds=float(get("timeout_seconds") or 0),
+        enqueued_at=records.read_time(enqueued_at) if enqueued_at else None,
+        labels=get("labels") or {},
+        trace_context=get("trace_context", ""),
+        fair_key=get("fair_key", ""),
+        worker_deaths=get("worker_deaths", 0),
+    )
 
 
 def encode_result(running: RunningTask, codec: Codec, end: Outcome) -> Outcome:
     """Return an outcome with its result encoded, or a permanent failure if that is too large. It raises the codec's errors."""
     if not end.result:
         return end
-    result = codec.encode(f"result:{running.id}", end.result)
+    subject = f"result:{running.id}"
+    result = codec.encode(subject, end.result)
+    types = end.result_types and codec.encode(subject, end.result_types)
+    if types and len(result) + len(types) > MAX_VALUE:  # the work is done, and readers of plain JSON can still use it
+        types = codec.encode(subject, DROPPED_TYPES)
+
     try:
-        outcome.check_size(running.kind, result)
+        outcome.check_size(running.kind, result + types)
     except errors.Permanent as e:
         return outcome.failed(running, e)
-    return end if result is end.result else Outcome("completed", result)
+    if result is end.result and types is end.result_types:
+        return end
+    return Outcome("completed", result, result_types=types)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -75,8 +95,9 @@ class Attempt(Handler):
 
     def run(self, task: Task[..., Any, Any], loop: AsyncThread | None = None) -> Outcome:
         """Run a sync handler in this thread."""
-        middleware = (*self._for_django(_django.connections), *_hooks.around, *self.middleware)
-        around_await, target = self._for_django(_django.async_connections), Target()
+        middleware = (*self._for_django(_django.connections), *_hooks.around.all, *self.middleware)
+        around_await = self._for_django(_django.async_connections)
+        target = Target()
         try:
             self.target = target
             try:
@@ -91,19 +112,22 @@ class Attempt(Handler):
         """Run an async handler on this event loop."""
 
         async def handle() -> Outcome:
-            middleware = (*self._for_django(_django.async_connections), *_hooks.around, *self.middleware)
+            middleware = (*self._for_django(_django.async_connections), *_hooks.around.all, *self.middleware)
             try:
                 return await outcome.run_async(task, self.running, middleware)
             finally:
                 self.context = copy_context()
 
         may_block = self.store.codec_may_block or any(p.result_omitted for p in self.running.parents)
-        if end := await asyncio.to_thread(self._prepare, task) if may_block else self._prepare(task):
-            return end
-        self.coroutine = coroutine = self.context.run(outcome.cancellable, self.running, handle())
-        self.target = target = Target()
+        refusal = await asyncio.to_thread(self._prepare, task) if may_block else self._prepare(task)
+        if refusal:
+            return refusal
+
+        target = Target()
+        self.coroutine = self.context.run(_middleware.cancellable, self.running, handle())
+        self.target = target
         try:
-            return await coroutine
+            return await self.coroutine
         except asyncio.CancelledError as e:  # before it began
             return outcome.failed(self.running, e)
         finally:
@@ -116,14 +140,14 @@ class Attempt(Handler):
 
     def _prepare(self, task: Task[..., Any, Any]) -> Outcome | None:
         """Decrypt the payload, and complete the parents' results. Return an outcome if the handler must not run."""
-        running, decrypt = self.running, self.store.decrypt
+        running = self.running
         try:
             if not self.store.simulated:  # a worker may have stopped the attempt while it waited for a thread
                 running.check()
             if running.payload:
                 # Only a declared failure handler may open another kind's ciphertext.
                 source = running.failure if running.failure and isinstance(task, FailureFunction) else running
-                running.payload = decrypt(f"payload:{source.kind}", running.payload)
+                running.payload = self.store.decrypt(f"payload:{source.kind}", running.payload)
             _trace.decode_baggage(running, self.store.codec)
             running.parents = [self._read_parent(p) for p in running.parents]
         except Exception as e:
@@ -137,17 +161,23 @@ class Attempt(Handler):
         subject = f"result:{parent.task_id}"
         if not parent.result_omitted:
             return with_result(parent, self.store.decrypt(subject, parent.result)) if parent.result else parent
-        stored = b""
+        stored = self._fetch_result(parent.task_id)
+        return with_result(parent, stored and self.store.decrypt(subject, stored))
+
+    def _fetch_result(self, task_id: str) -> bytes:
+        """Return a parent's stored result, or nothing if it is gone or may not be read. The handler may not need it."""
         try:
-            with suppress(errors.NotFoundError, errors.DeniedError, errors.InvalidError):  # the handler may not need it
-                stored = self.store.result(parent.task_id, lambda: not self.running.stopped) if parent.task_id else b""
+            return self.store.result(task_id, lambda: not self.running.stopped).data if task_id else b""
+        except (errors.NotFoundError, errors.DeniedError, errors.InvalidError):
+            return b""
         finally:
             self.running.check()
-        return with_result(parent, stored and self.store.decrypt(subject, stored))
 
     def run_without_worker(self, task: Task[..., Any, Any]) -> Outcome:
         """Run any handler and enforce its timeout. If the call is awaited, async code runs on the caller's event loop."""
-        running, ended, loop = self.running, threading.Event(), lent_loop()
+        running = self.running
+        ended = threading.Event()
+        loop = lent_loop()
         if _django.in_use():
             _django_transactions.protect()
         with ExitStack() as stack:
@@ -161,9 +191,8 @@ class Attempt(Handler):
                 end = self.run(task, AsyncThread(loop) if loop else None)
         # A worker ignores what a stuck handler returns or raises.
         if self.control.stopping.interrupted and end.state != "suspended":
-            return outcome.failed(
-                running, end.exception if isinstance(end.exception, errors.Stopped) else errors.Stopped("timeout")
-            )
+            stopped = end.exception if isinstance(end.exception, errors.Stopped) else errors.Stopped("timeout")
+            return outcome.failed(running, stopped)
         return end
 
     def _run_on(self, loop: asyncio.AbstractEventLoop, task: Task[..., Any, Any]) -> Outcome:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from rowlock.client import Client
@@ -27,6 +27,11 @@ class Declared(Protocol):
 def declared(task: Declared) -> Declaration:
     """Return what a task's decorator has declared."""
     return task._declaration  # noqa: SLF001
+
+
+def names(setting: str | Sequence[str] | None) -> tuple[str, ...]:
+    """Return a setting that takes one name or several."""
+    return (setting,) if isinstance(setting, str) else tuple(setting or ())
 
 
 def retry_test(retry_on: Any) -> Callable[[BaseException], bool] | None:

@@ -1,11 +1,13 @@
 """Decides what a worker with payload keys stores and logs of an exception.
 
-Stored errors are not encrypted, and any exception can quote a payload. An exception is therefore reduced to its class, unless its
-text was passed to `Permanent` or `RetryAfter`. All SDKs follow this rule.
+The message of a stored error is not encrypted, and any exception can quote a payload. An exception is therefore reduced to its
+class, unless its text was passed to `Permanent` or `RetryAfter`. The whole text is stored beside it, encrypted, as its detail.
+All SDKs follow this rule.
 """
 
 from __future__ import annotations
 
+from base64 import b64decode, b64encode
 from contextlib import suppress
 from typing import TypeVar
 
@@ -15,6 +17,7 @@ from rowlock.keyring import Codec, Keyring, header_of
 E = TypeVar("E", bound=BaseException)
 
 _DISCLOSED = "_rowlock_disclosed"
+_DETAIL_SUBJECT = "error:attempt"  # it has no task ID, because an import can change that
 
 
 def has_keys(codec: Codec, task_id: str) -> bool:
@@ -25,6 +28,25 @@ def has_keys(codec: Codec, task_id: str) -> bool:
         return bool(header_of(codec.encode(f"output:{task_id}", b"{}")))
     except Exception:
         return True
+
+
+def detail_field(codec: Codec, text: str, disclosed: str) -> dict[str, str]:
+    """Return the field of a failure that has its concealed text. It is left out if nothing is concealed, or the codec fails."""
+    if text == disclosed:
+        return {}
+    try:
+        return {"detail": b64encode(codec.encode(_DETAIL_SUBJECT, text.encode())).decode()}
+    except Exception:  # the outcome matters more
+        return {}
+
+
+def read_detail(codec: Codec, field: str) -> str:
+    """Reverse `detail_field`. Return an empty string if this codec cannot."""
+    try:
+        text = codec.decode(_DETAIL_SUBJECT, b64decode(field))
+    except Exception:  # the rest of the task is still of use
+        return ""
+    return "" if header_of(text) else text.decode(errors="replace")
 
 
 def disclosing(error: E, text: str) -> E:

@@ -17,23 +17,26 @@ CONCEALED = "_rowlock_concealed"
 """The attribute of a log record that lacks its exception, because the worker has payload keys."""
 
 
-def log_failure(running: RunningTask, error: BaseException | None, serious: bool, remark: str = "", disclosed: str = "") -> None:
+def log_failure(running: RunningTask, error: BaseException | None, *, serious: bool, remark: str = "", disclosed: str = "") -> None:
     """Log a failed attempt: at ERROR if it is serious or the last one, otherwise at WARNING. `disclosed` replaces the error."""
-    # A run that ended in a worker death has a number, but does not use up an attempt.
-    limit = max(running.max_attempts + running.worker_deaths, running.attempt)
-    text, values = "task %s (%s) failed, attempt %d of %d", [running.id, running.kind, running.attempt, limit]
+    values: list[object] = [running.id, running.kind]
     if running.stopped == "cancelled":
-        text, values = "task %s (%s) was cancelled, but its handler did not stop cleanly", values[:2]
-    elif remark:
-        text, values = f"{text}: %s", [*values, remark]
+        text = "task %s (%s) was cancelled, but its handler did not stop cleanly"
+    else:
+        # A run that ended in a worker death has a number, but does not use up an attempt.
+        limit = max(running.max_attempts + running.worker_deaths, running.attempt)
+        text = "task %s (%s) failed, attempt %d of %d"
+        values += [running.attempt, limit]
+        if remark:
+            text += ": %s"
+            values.append(remark)
+
+    level = logging.ERROR if serious or is_last_attempt(running) else logging.WARNING
     extra = context_of(running)
     if disclosed:
-        text, values, error = f"{text}\n%s", [*values, disclosed.removesuffix(f"\n{remark}")], None
-        extra = {**extra, CONCEALED: True}
-    log.log(
-        logging.ERROR if serious or is_last_attempt(running) else logging.WARNING, text, *values,
-        exc_info=error and (type(error), error, error.__traceback__), extra=extra,
-    )  # fmt: skip
+        log.log(level, f"{text}\n%s", *values, disclosed.removesuffix(f"\n{remark}"), extra={**extra, CONCEALED: True})
+    else:
+        log.log(level, text, *values, exc_info=error and (type(error), error, error.__traceback__), extra=extra)
 
 
 def report_failure(message: Message, cause: str, error: BaseException, serious: bool) -> None:
@@ -49,4 +52,4 @@ def report_failure(message: Message, cause: str, error: BaseException, serious: 
     elif is_crash and not cause:
         remark = "a crash counts toward max_worker_deaths, not max_attempts"
     with _trace.reporting(running):
-        log_failure(running, error, serious, remark)
+        log_failure(running, error, serious=serious, remark=remark)

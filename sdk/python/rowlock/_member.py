@@ -16,10 +16,13 @@ from rowlock._wire import Connection, NotHTTPError
 
 IDLE = 60.0  # servers close idle connections after two minutes
 SUSPECT_AFTER = 1.0  # seconds of silence before a probe
-PROBE_TIMEOUT, LONGEST_PROBE_TIMEOUT = 2.0, 8.0
+PROBE_TIMEOUT = 2.0
+LONGEST_PROBE_TIMEOUT = 8.0
 # A write that can be retried at another address has shorter limits, so that it arrives there when a new leader has been elected.
-URGENT_SUSPECT_AFTER, URGENT_PROBE_TIMEOUT = 0.2, 0.45
-SLOW_FACTOR, SLOW_HALF_LIFE = 4, 10.0  # it waits that many times as long as the slowest recent probe took
+URGENT_SUSPECT_AFTER = 0.2
+URGENT_PROBE_TIMEOUT = 0.45
+SLOW_FACTOR = 4  # it waits this many times as long as the slowest recent probe took
+SLOW_HALF_LIFE = 10.0  # seconds after which that probe counts half
 FROZEN_AFTER = 3.0  # a server whose response took longer was frozen instead of slow, which must not delay the next failover
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timezone
@@ -16,7 +17,8 @@ from rowlock.errors import seconds
 # backoff are only stored. So is cost, because it enforces no rates.
 _NEW_TASK = """queue kind payload priority delay_seconds run_at max_attempts max_worker_deaths timeout_seconds ttl_seconds
     unique_key unique_mode unique_window_seconds debounce_max_seconds fair_key labels trace_context backoff dependencies
-    on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure give_up_after_seconds cost"""
+    on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure give_up_after_seconds cost
+    former_kinds"""
 
 _NESTED = dict.fromkeys(("tasks", "start", "child", "task", *CALLBACKS), _NEW_TASK) | {
     "backoff": "initial_seconds maximum_seconds multiplier delays_seconds",
@@ -122,7 +124,24 @@ def _is_cron_item(item: str, low: int, high: int, names: Sequence[str], special:
     return low <= min(first, last) and max(first, last) <= high and step >= 1 and (step <= max(count, 1) or low == 1970)
 
 
-def kinds_of(body: dict[str, Any]) -> list[str]:
-    """Return the sorted kinds of the tasks that a request enqueues, now or as callbacks."""
+def new_tasks_of(body: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the tasks that a request enqueues, now or as callbacks."""
     single = (body.get(field) for field in ("start", *CALLBACKS))
-    return sorted(str(task.get("kind", "")) for task in (*body.get("tasks", ()), *single) if isinstance(task, dict))
+    return [task for task in (*body.get("tasks", ()), *single) if isinstance(task, dict)]
+
+
+def kinds_of(task: Mapping[str, Any]) -> list[str]:
+    """Return the kinds that count as a new task's own: its kind, and then its former kinds."""
+    return [str(task.get("kind", "")), *task.get("former_kinds", ())]
+
+
+def may_repeat(tasks: Sequence[Mapping[str, Any]], recorded: Sequence[str]) -> bool:
+    """Report whether a request may repeat one with the recorded kinds. Each of its kinds may have had a former name there."""
+    if not tasks or not recorded:
+        return True
+    names = {kinds[0]: [kind for kind in kinds if kind in recorded] for kinds in map(kinds_of, tasks)}
+    for choice in itertools.product(*names.values()):
+        renamed = dict(zip(names, choice, strict=True))
+        if sorted(renamed[kinds_of(task)[0]] for task in tasks) == sorted(recorded):
+            return True
+    return False

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import threading
+from base64 import b64encode
 from collections import defaultdict
 from collections.abc import Callable
 from datetime import datetime
@@ -12,6 +13,7 @@ from rowlock import errors
 from rowlock._http import Message
 from rowlock._memory_journal import MAX_MESSAGES, Clock, MemoryJournal, is_unreceived, mailbox_of
 from rowlock._steps.retries import backoff_of, is_backoff
+from rowlock._values.stored import Encoded
 
 MAX_ENTRIES, MAX_CHILDREN = 20_000, 10_000
 
@@ -236,14 +238,15 @@ class Journals:
 
     # Children and repairs
 
-    def task_ended(self, task_id: str, parent: str, state: str, result: str, error: str) -> bool:
+    def task_ended(self, task_id: str, parent: str, state: str, result: Encoded, error: str) -> bool:
         """Propagate the end of a task, and report whether a parent was told."""
         with self._lock:
             entry, j = self._children.get(task_id), self._journals[task_id]
             told = entry is not None and entry["state"] == "pending"
             if told and entry is not None:
                 ending = {"completed": "done", "dead_letter": "failed"}.get(state, state)
-                self._journals[parent].end(entry, ending, value=result, error=error)
+                types = {"value_types": b64encode(result.marks).decode()} if result.marks else {}
+                self._journals[parent].end(entry, ending, value=b64encode(result.data).decode(), error=error, **types)
             j.awaited = []
             if state == "cancelled":  # children that are part of a finished compensation continue
                 j.abandon(e for e in j.entries.values() if e["kind"] == "child" and e["number"] < (j.delivered or math.inf))

@@ -26,6 +26,7 @@ class Stored:
     state: str = "pending"
     attempt: int = 0
     result: bytes = b""
+    result_types: bytes = b""
     errors: list[dict[str, Any]] = field(default_factory=list)
     reason: str = ""
     progress: dict[str, Any] | None = None
@@ -95,6 +96,8 @@ class Stored:
         defaults = {"priority": 5, "max_attempts": 25, "errors": self.errors, "labels": {}}
         if self.gives_up < math.inf:
             shown["give_up_at"] = datetime.fromtimestamp(self.gives_up, timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+        if self.result_types:
+            shown["result_types"] = b64encode(self.result_types).decode()
         failed = sum(e["cause"] != "released" for e in self.errors)
         return defaults | shown | self.more | self.journal_fields(self.id) | {
             "id": self.id, "state": self.state, "attempt": self.attempt, "retry_count": failed,
@@ -131,6 +134,12 @@ class SingletonKey:
                 return t
             heapq.heappop(self._pending)
         return None
+
+
+def without_values(view: dict[str, Any]) -> dict[str, Any]:
+    """Return a task of the API without the parts that its codec has encoded."""
+    errors = [{name: value for name, value in error.items() if name != "detail"} for error in view["errors"]]
+    return view | {"payload": "", "result": "", "result_types": "", "errors": errors}
 
 
 def in_order(tasks: Iterable[Stored]) -> list[Stored]:

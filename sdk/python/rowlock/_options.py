@@ -9,13 +9,30 @@ from typing import Any
 from rowlock.errors import Duration, InvalidError, seconds
 
 _EQUIVALENTS = {
-    "delay": "enqueue(…)", "apply_async": "options(…).enqueue(…)", "delay_on_commit": "rowlock.django.enqueue_on_commit",
-    "s": "new(…)", "si": "new(…)", "signature": "new(…)", "request": "current_task()", "retry": "raise RetryAfter(…)",
-    "bind": "current_task()", "name": "kind", "countdown": "delay", "eta": "run_at", "expires": "ttl", "headers": "labels",
-    "max_retries": "max_attempts, which includes the first attempt", "autoretry_for": "retry_on", "dont_autoretry_for": "retry_on",
-    "retry_backoff": "backoff", "retry_backoff_max": "backoff", "default_retry_delay": "backoff",
-    "time_limit": "timeout", "soft_time_limit": "timeout", "rate_limit": "the rate of a queue",
-}  # fmt: skip
+    "delay": "enqueue(…)",
+    "apply_async": "options(…).enqueue(…)",
+    "delay_on_commit": "rowlock.django.enqueue_on_commit",
+    "s": "new(…)",
+    "si": "new(…)",
+    "signature": "new(…)",
+    "request": "current_task()",
+    "retry": "raise RetryAfter(…)",
+    "bind": "current_task()",
+    "name": "kind",
+    "countdown": "delay",
+    "eta": "run_at",
+    "expires": "ttl",
+    "headers": "labels",
+    "max_retries": "max_attempts, which includes the first attempt",
+    "autoretry_for": "retry_on",
+    "dont_autoretry_for": "retry_on",
+    "retry_backoff": "backoff",
+    "retry_backoff_max": "backoff",
+    "default_retry_delay": "backoff",
+    "time_limit": "timeout",
+    "soft_time_limit": "timeout",
+    "rate_limit": "the rate of a queue",
+}
 
 
 def celery_advice(name: str) -> str:

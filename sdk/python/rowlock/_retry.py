@@ -8,16 +8,25 @@ import random
 import time
 
 from rowlock import errors
-from rowlock._failures import Failure, is_final, is_retryable
+from rowlock._failures import Failure, Proof, Remedy, is_retryable, proof_of
 from rowlock._member import SUSPECT_AFTER, URGENT_SUSPECT_AFTER, Member
 from rowlock._wire import CONNECT_TIMEOUT, TICK
 
 log = logging.getLogger("rowlock")
 
-FIRST_PAUSE, LONGEST_PAUSE = 0.02, 0.25
+# Times are in seconds.
+FIRST_PAUSE = 0.02
+LONGEST_PAUSE = 0.25
 LONGEST_PROXY_PAUSE = 5.0  # a maintenance page may ask for hours
-SHORTEST_CALL, SHORTEST_ATTEMPT = 1.0, 0.25  # however small retry_for is, a healthy server gets time to respond
-AVOID_SILENT = 5.0  # seconds for which failover skips a silent member
+AVOID_SILENT = 5.0  # for which failover skips a silent member
+
+# However small `retry_for` is, a healthy server gets this long to respond.
+SHORTEST_CALL = 1.0
+SHORTEST_ATTEMPT = 0.25
+
+# Between two checks of an attempt. After a longer gap, this program may not have been able to read a response.
+LONGEST_GAP = 2 * TICK
+LONGEST_COUNTED_GAP = 1.25 * TICK
 
 _random = random.SystemRandom()  # forked processes would share the state of the default generator
 
@@ -46,7 +55,8 @@ class Route:
 
     def reached(self, member: Member) -> None:
         """Record that a server handled a request."""
-        member.heard_at = self.reached_at = time.monotonic()
+        self.reached_at = time.monotonic()
+        member.heard_at = self.reached_at
         self.failures = 0
         if self._warned:
             self._warned = False
@@ -68,65 +78,109 @@ class Route:
             log.warning("%s; retrying%s", error, f" for {retry_for:g} s" if retry_for < 1e6 else "")
 
 
-class Call:
-    """The attempts of one call. `wait` is how long the server may hold a request."""
+class _Silence:
+    """Decides when an urgent write leaves a server that does not answer: it probes the server, and allows the probe some time.
 
-    def __init__(self, route: Route, method: str, retry_for: float, attempt_timeout: float, wait: float) -> None:
-        self._route, self._retry_for, self._attempt_timeout, self._wait = route, retry_for, attempt_timeout, wait
-        self._writes = method != "GET"
-        self._start = time.monotonic()
+    It counts only the time in which this program has run, and so could have read a response.
+    """
+
+    def __init__(self, member: Member, suspect_after: float, began_at: float) -> None:
+        self._member = member
+        self._suspect_after = suspect_after
+        self._checked_at = began_at
+        self._length = 0.0
+        self._length_at_probe = math.inf
+
+    def limit(self) -> float:
+        """Return the longest silence that is tolerated."""
+        return self._suspect_after + self._member.urgent_timeout()
+
+    def is_too_long(self) -> bool:
+        """Measure the silence since the last call, which was about a TICK ago. Start a probe when one is due."""
+        now = time.monotonic()
+        gap = now - self._checked_at
+        if gap < LONGEST_GAP:
+            self._length += min(gap, LONGEST_COUNTED_GAP)
+        if self._member.heard_at > self._checked_at:  # it has answered a probe or another call
+            self._length = min(self._length, now - self._member.heard_at)
+            self._length_at_probe = math.inf
+        self._checked_at = now
+
+        if self._length >= self._suspect_after:
+            self._length_at_probe = min(self._length_at_probe, self._length)
+            self._member.start_probe()
+        return self._length >= self._length_at_probe + self._member.urgent_timeout()
+
+
+class Call:
+    """The attempts of one call. Each starts with `begin`, and if it does not succeed, ends with `failed`.
+
+    `writes` means that the request changes something. `wait` is how long the server may hold it.
+
+    Invariant: a call that gives up raises `UnknownOutcomeError` exactly if one of its attempts may have been applied.
+    """
+
+    def __init__(self, route: Route, *, writes: bool, retry_for: float, attempt_timeout: float, wait: float) -> None:
+        self._route = route
+        self._writes = writes
+        self._retry_for = retry_for
+        self._attempt_timeout = attempt_timeout
+        self._wait = wait
+
+        self._began_at = time.monotonic()  # from when `retry_for` counts
         self._failures = 0
         self._uncertain: set[Member] = set()  # where an attempt may have been applied
         self._misconfigured: set[Member] = set()
+
+        # The current attempt
         self.member = route.current
-        """Where the current attempt goes."""
-        self.sent_at = self.expires_at = self._checked_at = self._start
-        self._may_leave = self._writes and retry_for > 0 and len(route.members) > 1
-        self._suspect_after = SUSPECT_AFTER if wait else URGENT_SUSPECT_AFTER  # silence is normal during a long poll
-        self._urgent = False
-        self._silence = 0.0  # of the current attempt's server, while this program ran
-        self._suspected = math.inf  # the silence at which a probe was started
+        self.sent_at = self._began_at
+        self.expires_at = self._began_at
+        self._silence: _Silence | None = None  # only an urgent write has one
 
     def begin(self) -> Member:
-        """Start an attempt."""
+        """Start an attempt, and return where it goes."""
         self.member = self._route.current
-        now = self.sent_at = self._checked_at = time.monotonic()
-        self._urgent = self._may_leave and self.member.heard_at > -math.inf
-        self._silence, self._suspected = 0.0, math.inf
+        self.sent_at = time.monotonic()
+
         timeout = self._attempt_timeout
         if self._retry_for > 0:
-            timeout = min(timeout, max(self._start + max(self._retry_for, SHORTEST_CALL) - now, SHORTEST_ATTEMPT))
-        self.expires_at = now + timeout + self._wait
+            left = self._began_at + max(self._retry_for, SHORTEST_CALL) - self.sent_at
+            timeout = min(timeout, max(left, SHORTEST_ATTEMPT))
+        self.expires_at = self.sent_at + timeout + self._wait
+
+        self._silence = None
+        if self._is_urgent():
+            suspect_after = SUSPECT_AFTER if self._wait else URGENT_SUSPECT_AFTER  # silence is normal during a long poll
+            self._silence = _Silence(self.member, suspect_after, self.sent_at)
         return self.member
+
+    def _is_urgent(self) -> bool:
+        """Report whether this is a write that has another server to go to, and whose server is known to answer."""
+        has_alternative = len(self._route.members) > 1 and self._retry_for > 0
+        return has_alternative and self._writes and self.member.heard_at > -math.inf
 
     def check(self) -> None:
         """Raise if the attempt has timed out or its server is silent."""
         if time.monotonic() >= self.expires_at:
             raise TimeoutError
-        if self.member.is_silent(self.sent_at) or (self._urgent and self._is_overdue()):
+        if self.member.is_silent(self.sent_at) or (self._silence is not None and self._silence.is_too_long()):
             raise ConnectionAbortedError("it does not respond to health checks")
-
-    def _is_overdue(self) -> bool:
-        """Report whether an urgent write should leave its server. Starts a probe when one is due."""
-        now, member = time.monotonic(), self.member
-        if now - self._checked_at < 2 * TICK:  # after a longer gap, this program may not have been able to read a response
-            self._silence += min(now - self._checked_at, 1.25 * TICK)
-        if member.heard_at > self._checked_at:
-            self._silence, self._suspected = min(self._silence, now - member.heard_at), math.inf
-        self._checked_at = now
-        if self._silence >= self._suspect_after:
-            self._suspected = min(self._suspected, self._silence)
-            member.start_probe()
-        return self._silence >= self._suspected + member.urgent_timeout()
 
     def connect_timeout(self) -> float:
         """Return the timeout of a blocking connect, during which `check` is not called."""
-        limit = self._suspect_after + self.member.urgent_timeout() if self._urgent else CONNECT_TIMEOUT
-        return min(limit, CONNECT_TIMEOUT, max(self.expires_at - time.monotonic(), TICK))
+        left = max(self.expires_at - time.monotonic(), TICK)
+        tolerated = math.inf if self._silence is None else self._silence.limit()
+        return min(CONNECT_TIMEOUT, tolerated, left)
+
+    def extend(self, timeout: float) -> None:
+        """Give the current attempt a new timeout from now, as for the next event of a stream."""
+        self.sent_at = time.monotonic()
+        self.expires_at = self.sent_at + timeout
 
     def restart(self) -> None:
         """Count `retry_for` from now."""
-        self._start = time.monotonic()
+        self._began_at = time.monotonic()
 
     def doubt(self) -> None:
         """Record that the current attempt may have been applied."""
@@ -135,45 +189,65 @@ class Call:
 
     def failed(self, failure: Failure) -> float:
         """Return the pause before the next attempt, or raise the call's error."""
-        route, member, error = self._route, self.member, failure.error
-        if failure.uncertain:
-            self.doubt()
-        elif is_final(error):
-            self._uncertain.clear()
-        elif error.reason == "too_large":
-            self._uncertain.discard(member)  # its earlier attempts were just as large
-
-        if failure.setup and route.reached_at > -math.inf:
-            error = errors.UnavailableError(str(error))  # the settings have worked, so a proxy is being reconfigured
-        elif failure.setup:
-            self._misconfigured.add(member)
-        if failure.setup or (isinstance(error, errors.UnavailableError) and not failure.stay):
-            route.leave(member)
-        elif error.status:
-            route.reached(member)
-        if not is_retryable(error) and not (failure.setup and len(self._misconfigured) < len(route.members)):
+        self._update_doubts(failure)
+        if failure.remedy is Remedy.OTHER_SETTINGS:
+            error, may_retry = self._leave_misconfigured(failure.error)
+        else:
+            error = failure.error
+            may_retry = is_retryable(error)
+            self._update_route(failure)
+        if not may_retry:
             raise self.error(error) from None
 
-        if self._wait and member.heard_at > self.sent_at + SHORTEST_CALL:
-            self._start = member.heard_at  # waiting at a healthy server does not count
-        remaining = self._start + self._retry_for - time.monotonic()
+        if self._wait and self.member.heard_at > self.sent_at + SHORTEST_CALL:
+            self._began_at = self.member.heard_at  # waiting at a healthy server does not count
+        left = self._began_at + self._retry_for - time.monotonic()
+        pause = self._next_pause(error, left)
+        if pause > left:
+            raise self.error(error) from None
+        self._route.warn(error, self._retry_for)
+        return pause
+
+    def _update_doubts(self, failure: Failure) -> None:
+        if failure.uncertain:
+            self.doubt()
+        elif proof_of(failure.error) is Proof.NO_ATTEMPT:
+            self._uncertain.clear()
+        elif failure.error.reason == "too_large":
+            self._uncertain.discard(self.member)  # its earlier attempts were just as large
+
+    def _update_route(self, failure: Failure) -> None:
+        if isinstance(failure.error, errors.UnavailableError) and failure.remedy is not Remedy.SAME_SERVER:
+            self._route.leave(self.member)
+        elif failure.error.status:  # it comes from a server
+            self._route.reached(self.member)
+
+    def _leave_misconfigured(self, error: errors.RowlockError) -> tuple[errors.RowlockError, bool]:
+        """Leave an address whose settings look wrong. Return the attempt's error, and whether another attempt may succeed."""
+        self._route.leave(self.member)
+        if self._route.reached_at > -math.inf:  # the settings have worked, so a proxy is being reconfigured
+            return errors.UnavailableError(str(error)), True
+        self._misconfigured.add(self.member)
+        return error, len(self._misconfigured) < len(self._route.members)
+
+    def _next_pause(self, error: errors.RowlockError, left: float) -> float:
+        """Count a failure, and return the pause after it. `left` is the time for which the call may still retry."""
         pause = backoff(self._failures)
         self._failures += 1
         if error.status:
-            pause = max(pause, requested_pause(error))
-        elif self._failures % len(route.members) == 0:  # a proxy speaks only for its own address
-            pause = max(pause, min(requested_pause(error), remaining / 2))
-        if pause > remaining:
-            raise self.error(error) from None
-        route.warn(error, self._retry_for)
+            return max(pause, requested_pause(error))
+        has_tried_all = self._failures % len(self._route.members) == 0
+        if has_tried_all:  # a proxy speaks only for its own address
+            return max(pause, min(requested_pause(error), left / 2))
         return pause
 
     def error(self, last: errors.RowlockError) -> errors.RowlockError:
         """Return the error with which the call ends."""
-        if not self._uncertain and last.reason != "unreachable":
+        is_unreachable = last.reason == "unreachable"
+        if not self._uncertain and not is_unreachable:
             return last
         text = str(last)
-        if last.reason == "unreachable":
+        if is_unreachable:
             text += f": start a server with 'rowlock dev', or {self.member.advice.set_address}"
         kind = errors.UnknownOutcomeError if self._uncertain else type(last)
         return kind(text, status=last.status, reason=last.reason, retry_after=last.retry_after)

@@ -8,9 +8,10 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from typing import Any
 
-from rowlock import errors, keyring, options, records
+from rowlock import _former_kinds, errors, keyring, options, records
 from rowlock._api import owner_of
 from rowlock._http import Message
+from rowlock._origin import NO_ORIGIN, origin_of
 from rowlock.options import NewTask
 from rowlock.records import ScheduleInfo
 
@@ -84,6 +85,10 @@ def merge_task(stored: Message, task: NewTask, codec: keyring.Codec) -> Message:
     if task.kind != stored["kind"]:
         stored = stored | {"labels": {name: value for name, value in _labels(stored).items() if not name.startswith(_TYPES_LABEL)}}
     changed = with_task_options(stored, options.without_none(task.options))
+    if task.kind != stored["kind"] or origin_of(task) is not NO_ORIGIN:  # otherwise, the caller says nothing of aliases
+        changed.pop(_former_kinds.FIELD, None)
+    if changed.get("unique_key"):
+        changed |= _former_kinds.field(origin_of(task).aliases)
     return changed | {"kind": task.kind, "payload": message.get("payload", "")}
 
 

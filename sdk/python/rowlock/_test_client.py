@@ -10,18 +10,17 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
-from rowlock import _api, _patchable
+from rowlock import _patchable
 from rowlock._api import Resource
-from rowlock.client import Client, use_client
+from rowlock.client import Client, clients, use_client
 from rowlock.errors import RowlockError
 
 _fallback = Client.__new__(Client)  # the default client of every block that finds none; that block configures it
-_open_blocks = 0
 
 
 def in_block() -> bool:
     """Report whether a block has already redirected the clients."""
-    return _open_blocks > 0
+    return clients.open_blocks > 0
 
 
 def is_configured(client: Client) -> bool:
@@ -35,7 +34,6 @@ def block(usual_environment: ExitStack) -> Iterator[list[Client]]:
 
     The caller closes `usual_environment` once it has restored the clients and the environment variables.
     """
-    global _open_blocks
     installed = use_client(None)
     if isinstance(installed, Client):
         default = installed
@@ -44,25 +42,25 @@ def block(usual_environment: ExitStack) -> Iterator[list[Client]]:
         vars(default).clear()
         usual_environment.callback(_follow_environment, default)
 
-    others = [client for client in list(_api.environment_clients.values()) if client is not default and is_configured(client)]
+    others = [client for client in list(clients.from_environment.values()) if client is not default and is_configured(client)]
 
     use_client(default)
-    _open_blocks += 1
+    clients.open_blocks += 1
     try:
         yield [default, *others]
     finally:
-        _open_blocks -= 1
+        clients.open_blocks -= 1
         use_client(installed)
 
 
 @contextmanager
 def adopting(adopt: Callable[[Client], None]) -> Iterator[None]:
     """Pass each new client that the environment configures to a function, and not to that of an outer block."""
-    _api.test_blocks.append(adopt)
+    clients.adopters.append(adopt)
     try:
         yield
     finally:
-        _api.test_blocks.remove(adopt)
+        clients.adopters.remove(adopt)
 
 
 @contextmanager

@@ -154,6 +154,8 @@ def time_of(text: str) -> datetime:
 
 def _check_task(task: Mapping[str, Any]) -> None:
     check_value("queue", task.get("queue"))
+    for kind in task.get("former_kinds", ()):
+        check_value("kind", kind)
     delay, limit = task.get("delay_seconds", 0), task.get("debounce_max_seconds", 0)
     mode, window = task.get("unique_mode"), task.get("unique_window_seconds")
     backoff, parents = task.get("backoff") or {}, [d.get("task_id") or d.get("ref") for d in task.get("dependencies", ())]

@@ -7,6 +7,7 @@ import inspect
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NoReturn, overload
 
+from rowlock import _declaration
 from rowlock._values import hints
 from rowlock._values.signature import Signature
 from rowlock.errors import InvalidError, Permanent
@@ -26,19 +27,27 @@ class FailureFunction(Task[..., Any, Any]):
     _decorator = "failure_handler"
 
     def __init__(
-        self, fn: Callable[..., Any], kind: str = "", queue: str = "", *, retry_on: RetryOn | None = None,
-        qualified: bool | None = None, aliases: str | Sequence[str] | None = None, supplied: str | Sequence[str] = (),
-    ) -> None:  # fmt: skip
+        self,
+        fn: Callable[..., Any],
+        kind: str = "",
+        queue: str = "",
+        *,
+        retry_on: RetryOn | None = None,
+        qualified: bool | None = None,
+        aliases: str | Sequence[str] | None = None,
+        supplied: str | Sequence[str] = (),
+    ) -> None:
         super().__init__(fn, kind, retry_on=retry_on, qualified=qualified, aliases=aliases, supplied=supplied)
         self.queue = queue
         """The queue of its tasks, or "" for the one in which the task failed."""
         if queue:
             self.default_options["queue"] = queue
-        skipped = (supplied,) if isinstance(supplied, str) else tuple(supplied)
+        skipped = _declaration.names(supplied)
         own = [p for p in hints.signature_of(fn).parameters.values() if p.name not in skipped]
         if not own or own[0].kind not in (own[0].POSITIONAL_OR_KEYWORD, own[0].KEYWORD_ONLY):
             raise InvalidError(f"the first parameter of the failure handler {self.kind} must be named: it receives the Failure")
-        self._parameter, self._reads_payload = own[0].name, len(own) > 1
+        self._parameter = own[0].name
+        self._reads_payload = len(own) > 1
         self._signature = Signature(fn, self.kind, (*skipped, self._parameter), ignores_unknown=True)
         self._failed: Task[..., Any, Any] | None = None
 
@@ -66,9 +75,14 @@ class FailureFunction(Task[..., Any, Any]):
 def failure_handler(fn: Callable[..., Any], /) -> FailureFunction: ...
 @overload
 def failure_handler(
-    *, kind: str = "", queue: str = "", retry_on: RetryOn | None = None,
-    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, supplied: str | Sequence[str] = (),
-) -> Callable[[Callable[..., Any]], FailureFunction]: ...  # fmt: skip
+    *,
+    kind: str = "",
+    queue: str = "",
+    retry_on: RetryOn | None = None,
+    qualified: bool | None = None,
+    aliases: str | Sequence[str] | None = None,
+    supplied: str | Sequence[str] = (),
+) -> Callable[[Callable[..., Any]], FailureFunction]: ...
 
 
 def failure_handler(fn: Any = None, /, **settings: Any) -> Any:

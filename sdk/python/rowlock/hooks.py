@@ -13,10 +13,9 @@ from typing import TypeVar
 
 from rowlock import _hooks
 from rowlock.errors import InvalidError
-from rowlock.options import NewTask
 
-Before = TypeVar("Before", bound=Callable[[NewTask], NewTask | None])
-After = TypeVar("After", bound=Callable[[NewTask, str], object])
+Before = TypeVar("Before", bound=_hooks.Before)
+After = TypeVar("After", bound=_hooks.After)
 Around = TypeVar("Around", bound=_hooks.Middleware)
 
 
@@ -27,14 +26,14 @@ def before_enqueue(hook: Before) -> Before:
     it runs outside the caller's context, and is left out if it raises.
     """
     _check(hook)
-    _hooks.before = _hooks.before if hook in _hooks.before else (*_hooks.before, hook)
+    _hooks.before.add(hook)
     return hook
 
 
 def after_enqueue(hook: After) -> After:
     """Register a function that gets each task with the ID that the server gave it. Its exceptions are logged."""
     _check(hook)
-    _hooks.after = _hooks.after if hook in _hooks.after else (*_hooks.after, hook)
+    _hooks.after.add(hook)
     return hook
 
 
@@ -44,14 +43,15 @@ def around_task(middleware: Around) -> Around:
     It takes the running task and returns a context manager, sync or async. It is entered before a worker's own middleware.
     """
     _hooks.check_middleware(middleware)
-    _hooks.around = _hooks.around if middleware in _hooks.around else (*_hooks.around, middleware)
+    _hooks.around.add(middleware)
     return middleware
 
 
 def remove(hook: Callable[..., object]) -> None:
     """Unregister a function."""
-    _hooks.around = tuple(m for m in _hooks.around if m != hook)
-    _hooks.before, _hooks.after = tuple(h for h in _hooks.before if h != hook), tuple(h for h in _hooks.after if h != hook)
+    _hooks.before.remove(hook)
+    _hooks.after.remove(hook)
+    _hooks.around.remove(hook)
 
 
 def _check(hook: object) -> None:

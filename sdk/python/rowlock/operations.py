@@ -119,9 +119,15 @@ class Operations(Resource):
         return records.read(OperationCount, response)
 
     def start(
-        self, action: Action, *, name: str = "", rate: int = 0, canary: bool | Canary = False, request_id: str | None = None,
+        self,
+        action: Action,
+        *,
+        name: str = "",
+        rate: int = 0,
+        canary: bool | Canary = False,
+        request_id: str | None = None,
         **selection: Unpack[Selection],
-    ) -> OperationInfo:  # fmt: skip
+    ) -> OperationInfo:
         """Start an operation on the tasks that exist now, and return without waiting: `start("cancel", queue="mail")`.
 
         `name` describes it, and `rate` limits the tasks that it changes per second.

@@ -6,12 +6,13 @@ import hashlib
 import json
 import re
 from base64 import b64encode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import InitVar, dataclass, field
 from datetime import datetime
 from typing import Any, Literal, Protocol, TypedDict, cast
 
-from rowlock import _options, _validation, _values
+from rowlock import _former_kinds, _options, _validation, _values
+from rowlock._origin import NO_ORIGIN, Origin
 from rowlock._values.once import Warnings
 from rowlock.errors import Duration, InvalidError, seconds
 from rowlock.keyring import Codec
@@ -198,28 +199,70 @@ def timestamp(value: datetime | str) -> str:
     return value.isoformat()
 
 
+def _unchanged(value: Any) -> Any:
+    return value
+
+
+def _batch_id(batch: str | BatchInfo) -> str:
+    return batch.id if isinstance(batch, BatchInfo) else batch
+
+
+def _text_map(pairs: Mapping[str, Any]) -> dict[str, str]:
+    return {str(key): str(value) for key, value in pairs.items() if value is not None}
+
+
+def _parent_policy(cancels: bool) -> str:
+    return "cancel" if cancels else "dead_letter"
+
+
 _NAMES = frozenset(TaskOptions.__annotations__)
-_SAME = ("queue", "priority", "max_attempts", "max_worker_deaths", "unique_mode", "fair_key", "trace_context")
-_RENAMED = {"unique": "unique_key", "singleton": "singleton_key", "sticky": "sticky_key", "in_batch": "batch_id"}
-_SECONDS = {
-    "timeout": "timeout_seconds", "ttl": "ttl_seconds",
-    "unique_for": "unique_window_seconds", "debounce_limit": "debounce_max_seconds",
-}  # fmt: skip
+
+_FIELDS: dict[str, tuple[str, Callable[[Any], Any]]] = {
+    "queue": ("queue", _unchanged),
+    "priority": ("priority", _unchanged),
+    "delay": ("delay_seconds", _options.delay_seconds),
+    "run_at": ("run_at", timestamp),
+    "max_attempts": ("max_attempts", _unchanged),
+    "max_worker_deaths": ("max_worker_deaths", _unchanged),
+    "timeout": ("timeout_seconds", seconds),
+    "ttl": ("ttl_seconds", seconds),
+    "give_up_after": ("give_up_after_seconds", _validation.give_up_seconds),
+    "cost": ("cost", _validation.valid_cost),
+    "unique": ("unique_key", _unchanged),
+    "unique_mode": ("unique_mode", _unchanged),
+    "unique_for": ("unique_window_seconds", seconds),
+    "debounce_limit": ("debounce_max_seconds", seconds),
+    "fair_key": ("fair_key", _unchanged),
+    "singleton": ("singleton_key", _unchanged),
+    "sticky": ("sticky_key", _unchanged),
+    "require": ("require", _text_map),
+    "labels": ("labels", _text_map),
+    "backoff": ("backoff", _options.backoff_message),
+    "on_failure": ("on_failure", _failure_handler),
+    "cancel_on_parent_failure": ("on_parent_failure", _parent_policy),
+    "in_batch": ("batch_id", _batch_id),
+    "trace_context": ("trace_context", _unchanged),
+}
+"""For each option that sets one field of the API: that field, and the function that converts the value."""
+
 _PARENTS = {
-    "depends_on": ("task_id", "success"), "depends_on_failure": ("task_id", "failure"), "depends_on_end": ("task_id", "any"),
-    "after": ("ref", "success"), "after_failure": ("ref", "failure"), "after_end": ("ref", "any"),
-}  # fmt: skip
-_OTHER_FIELDS = {
-    "delay": ("delay_seconds",), "give_up_after": ("give_up_after_seconds",), "cancel_on_parent_failure": ("on_parent_failure",),
-    "singleton": ("singleton_key", "ordered"), "ordered": ("singleton_key", "ordered"),
-}  # fmt: skip
+    "depends_on": ("task_id", "success"),
+    "depends_on_failure": ("task_id", "failure"),
+    "depends_on_end": ("task_id", "any"),
+    "after": ("ref", "success"),
+    "after_failure": ("ref", "failure"),
+    "after_end": ("ref", "any"),
+}
+"""For each option that adds dependencies: how it names a parent, and the outcome that the parent must have."""
 
 
 def replaced_fields(name: str, value: object) -> tuple[str, ...]:
     """Return the fields of a stored task that no longer apply once an option has this value."""
     if name == "unique" and value is None:
-        return ("unique_key", "unique_mode", "unique_window_seconds", "debounce_max_seconds")
-    return _OTHER_FIELDS.get(name) or (_RENAMED.get(name) or _SECONDS.get(name) or name,)
+        return ("unique_key", "unique_mode", "unique_window_seconds", "debounce_max_seconds", _former_kinds.FIELD)
+    if name in ("singleton", "ordered"):
+        return ("singleton_key", "ordered")
+    return (_FIELDS[name][0] if name in _FIELDS else name,)
 
 
 def check(options: Mapping[str, Any]) -> None:
@@ -240,6 +283,7 @@ class NewTask:
     _encoded: InitVar[bytes | None] = None
     request_id: str | None = field(default=None, kw_only=True)
     """An idempotency key: another enqueue with the same ID within 24 hours returns the first receipt."""
+    _origin: Origin = field(default=NO_ORIGIN, kw_only=True, repr=False, compare=False)
     _data: bytes = field(init=False, repr=False, compare=False)
 
     def __post_init__(self, _encoded: bytes | None) -> None:
@@ -260,48 +304,34 @@ class NewTask:
     def message(self, codec: Codec) -> dict[str, Any]:
         """Return the task in the format of the API."""
         check(self.options)
-        message: dict[str, Any] = {"kind": self.kind}
+        message: dict[str, Any] = {"kind": self.kind, "queue": "default"}
         dependencies = []
         for name, value in self.options.items():
             if value is None:
                 continue
-            if name in _SAME:
-                message[name] = value
-            elif name in _RENAMED:
-                message[_RENAMED[name]] = value.id if isinstance(value, BatchInfo) else value
-            elif name == "delay":
-                message["delay_seconds"] = _options.delay_seconds(cast("Duration", value))
-            elif name == "give_up_after":
-                message["give_up_after_seconds"] = _validation.give_up_seconds(cast("Duration", value))
-            elif name == "cost":
-                message["cost"] = _validation.valid_cost(value)
-            elif name in _SECONDS:
-                message[_SECONDS[name]] = seconds(cast("Duration", value))
-            elif name in _PARENTS:
+            if name in _PARENTS:
                 by, when = _PARENTS[name]
-                dependencies += [{by: n, "when": when} for n in _names(cast("str | Sequence[str]", value))]
+                dependencies += [{by: parent, "when": when} for parent in _names(cast("str | Sequence[str]", value))]
             elif name == "ordered":
-                if isinstance(value, bool):
-                    raise InvalidError(f"ordered takes a key, not {value}: use ordered='account-7', without singleton")
-                if self.options.get("singleton") not in (None, value):
-                    report_ignored(self.kind, "singleton and ordered are the same key, so only the later of the two applies")
-                message |= {"singleton_key": value, "ordered": True}
-            elif name == "run_at":
-                message["run_at"] = timestamp(cast("datetime | str", value))
-            elif name == "backoff":
-                message["backoff"] = _options.backoff_message(value)
-            elif name == "on_failure":
-                message[name] = _failure_handler(value)
-            elif name == "cancel_on_parent_failure":
-                message["on_parent_failure"] = "cancel" if value else "dead_letter"
-            else:  # labels, require
-                message[name] = {str(k): str(v) for k, v in cast("Mapping[str, Any]", value).items() if v is not None}
+                message |= self._ordered_fields(value)
+            else:
+                field_name, convert = _FIELDS[name]
+                message[field_name] = convert(value)
+
         if dependencies:
             message["dependencies"] = dependencies
-        message.setdefault("queue", "default")
+        if message.get("unique_key"):
+            message |= _former_kinds.field(self._origin.aliases)
         if data := self.data():
             message["payload"] = b64encode(codec.encode(f"payload:{self.kind}", data)).decode()
         return message
+
+    def _ordered_fields(self, key: object) -> dict[str, Any]:
+        if isinstance(key, bool):
+            raise InvalidError(f"ordered takes a key, not {key}: use ordered='account-7', without singleton")
+        if self.options.get("singleton") not in (None, key):
+            report_ignored(self.kind, "singleton and ordered are the same key, so only the later of the two applies")
+        return {"singleton_key": key, "ordered": True}
 
     def data(self) -> bytes:
         """Return the encoded payload, before encryption."""
@@ -311,7 +341,8 @@ class NewTask:
         """Return a copy with some options changed."""
         if not options:
             return self
-        return NewTask(self.kind, self.payload, merge(self.options, options), self._data, request_id=self.request_id)
+        merged = merge(self.options, options)
+        return NewTask(self.kind, self.payload, merged, self._data, request_id=self.request_id, _origin=self._origin)
 
     def with_labels(self, labels: Mapping[str, str]) -> NewTask:
         """Return a copy with these labels in addition to its own."""

@@ -24,6 +24,8 @@ T = TypeVar("T")
 
 replace = dataclasses.replace
 
+_DECRYPTED = "decrypted"  # marks a field that `read` skips, because only a codec can make text of it
+
 
 def _first_line(message: str) -> str:
     return message.lstrip().partition("\n")[0].rstrip()
@@ -42,6 +44,10 @@ class TaskError:
     """Set if it was an attempt of this step that failed, and not the task's attempt."""
     step_attempt: int = 0
     """The number of the step's attempt, from 1."""
+    detail: str = field(default="", repr=False, metadata={_DECRYPTED: True})
+    """The whole text of an error that a worker with payload keys has left out of `message`. It is empty without the key."""
+    detail_dropped: bool = False
+    """The servers have not kept the detail, as when their memory was short."""
 
     @property
     def summary(self) -> str:
@@ -726,7 +732,7 @@ class WorkerInfo:
 def _readers(cls: Any) -> dict[str, Callable[[Any], Any]]:
     """Return the converter of each field. Inspecting an annotation costs much more than converting a value."""
     hints = typing.get_type_hints(cls)
-    return {f.name: _reader(hints[f.name]) for f in dataclasses.fields(cls)}
+    return {f.name: _reader(hints[f.name]) for f in dataclasses.fields(cls) if _DECRYPTED not in f.metadata}
 
 
 def read(cls: type[T], message: dict[str, Any]) -> T:

@@ -165,7 +165,9 @@ def current_task() -> RunningTask:
     return task
 
 
+_CLOCK: int | None = getattr(time, "CLOCK_BOOTTIME", None)
+
+
 def now() -> float:
     """Return the time of a monotonic clock that keeps running while the machine is suspended, as the servers' clocks do."""
-    clock: int | None = getattr(time, "CLOCK_BOOTTIME", None)
-    return time.monotonic() if clock is None else time.clock_gettime(clock)
+    return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)

@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, ca
 
 from rowlock import _declaration, _kind_warnings, _kinds, _options, _switches, _trace
 from rowlock._control import has_keys
+from rowlock._origin import Origin
 from rowlock._values.signature import Signature
+from rowlock._values.stored import Encoded
 from rowlock.client import Client, Receipt, default_client
 from rowlock.errors import InvalidError
 from rowlock.options import NewTask, OptionChanges, TaskOptions, merge
@@ -44,25 +46,38 @@ class Task(Generic[P, C, R]):
     _decorator = "task"
 
     def __init__(
-        self, fn: Callable[P, C], kind: str = "", options: TaskOptions | None = None, client: Client | None = None,
-        *, retry_on: RetryOn | None = None, qualified: bool | None = None, aliases: str | Sequence[str] | None = None,
+        self,
+        fn: Callable[P, C],
+        kind: str = "",
+        options: TaskOptions | None = None,
+        client: Client | None = None,
+        *,
+        retry_on: RetryOn | None = None,
+        qualified: bool | None = None,
+        aliases: str | Sequence[str] | None = None,
         supplied: str | Sequence[str] = (),
-    ) -> None:  # fmt: skip
+    ) -> None:
         # Another decorator may have given the function an attribute such as `enqueue`, which must not hide the method.
         vars(self).update({name: value for name, value in getattr(fn, "__dict__", {}).items() if not hasattr(type(self), name)})
         functools.update_wrapper(self, fn, updated=())
-        qualified = not kind and (_switches.is_on("ROWLOCK_QUALIFIED_KINDS") if qualified is None else qualified)
+
+        if kind:
+            qualified = False
+        elif qualified is None:
+            qualified = _switches.is_on("ROWLOCK_QUALIFIED_KINDS")
         self.fn = fn
         self.kind = kind or (_kinds.qualified(fn) if qualified else fn.__name__)
-        self.aliases = (aliases,) if isinstance(aliases, str) else tuple(aliases or ())
-        """Other kinds that workers run with this function."""
+        self.aliases = _declaration.names(aliases)
+        """Its former kinds. Workers run them with this function, and they count as its own for unique keys and request IDs."""
         self._declaration = _declaration.Declaration(
-            client, _declaration.retry_test(retry_on), fn.__name__ if qualified and aliases is None else ""
+            client=client,
+            retry_test=_declaration.retry_test(retry_on),
+            plain_name=fn.__name__ if qualified and aliases is None else "",
         )
         self.default_options = merge({}, options or {})
         self.is_async = inspect.iscoroutinefunction(fn)
         self._request_id: str | None = None
-        self._signature = Signature(fn, self.kind, (supplied,) if isinstance(supplied, str) else tuple(supplied))
+        self._signature = Signature(fn, self.kind, _declaration.names(supplied))
         self._check_failure_handler(self.default_options.get("on_failure"))
 
     def _check_failure_handler(self, handler: object) -> None:
@@ -106,25 +121,23 @@ class Task(Generic[P, C, R]):
         if "trace_context" not in options and (context := _trace.context()):
             options["trace_context"] = context
         payload, data = self._signature.encode(args, kwargs)
-        return NewTask(self.kind, payload, options, data, request_id=self._request_id)
+        origin = Origin(self.aliases, self._signature.for_receipts)
+        return NewTask(self.kind, payload, options, data, request_id=self._request_id, _origin=origin)
 
     def enqueue(self, *args: P.args, **kwargs: P.kwargs) -> Receipt[R]:
         """Enqueue the task. When this returns, a majority of the servers have it on disk."""
-        client = self._declaration.client or default_client()
-        return self._typed(client.enqueue(self.new(*args, **kwargs)), client)
+        return self._own_client().enqueue(self.new(*args, **kwargs))
 
     async def aenqueue(self, *args: P.args, **kwargs: P.kwargs) -> Receipt[R]:
         """Like `enqueue`, for asyncio."""
-        client = self._declaration.client or default_client()
-        return self._typed(await client.aenqueue(self.new(*args, **kwargs)), client)
+        return await self._own_client().aenqueue(self.new(*args, **kwargs))
 
     def receipt(self, task_id: str) -> Receipt[R]:
         """Return a receipt for the ID of an earlier `enqueue`, with this function's result type. It sends no request."""
-        return (self._declaration.client or default_client()).receipt(task_id, into=self._signature.receipt_hint)
+        return self._own_client().receipt(task_id, into=self._signature.for_receipts)
 
-    def _typed(self, receipt: Receipt[Any], client: Client) -> Receipt[R]:
-        client, kind = receipt._client or client, receipt._kind  # noqa: SLF001
-        return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint, kind)
+    def _own_client(self) -> Client:
+        return self._declaration.client or default_client()
 
     @property
     def returns(self) -> Any:
@@ -135,8 +148,10 @@ class Task(Generic[P, C, R]):
         """Decode a payload into the function's arguments."""
         return self._signature.decode(payload)
 
-    def encode_result(self, value: Any) -> bytes:
-        """Encode the function's return value as JSON, or raise TypeError or ValueError."""
+    def encode_result(self, value: Any) -> Encoded:
+        """Encode the function's return value as JSON with its types, or raise TypeError or ValueError. Bytes stay as they are."""
+        if isinstance(value, (bytes, bytearray)):
+            return Encoded(bytes(value))
         return self._signature.encode_result(value, lambda: has_keys(current.get()))
 
 
@@ -179,25 +194,44 @@ def task(fn: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, Coroutine[Any, A
 def task(fn: Callable[P, R], /) -> Task[P, R, R]: ...
 @overload
 def task(
-    *, kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
-    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Unpack[OptionChanges],
-) -> _Decorator: ...  # fmt: skip
+    *,
+    kind: str = "",
+    client: Client | None = None,
+    retry_on: RetryOn | None = None,
+    qualified: bool | None = None,
+    aliases: str | Sequence[str] | None = None,
+    **options: Unpack[OptionChanges],
+) -> _Decorator: ...
 @overload
 def task(
-    *, supplied: str | Sequence[str], kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
-    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Unpack[OptionChanges],
-) -> _SupplyingDecorator: ...  # fmt: skip
+    *,
+    supplied: str | Sequence[str],
+    kind: str = "",
+    client: Client | None = None,
+    retry_on: RetryOn | None = None,
+    qualified: bool | None = None,
+    aliases: str | Sequence[str] | None = None,
+    **options: Unpack[OptionChanges],
+) -> _SupplyingDecorator: ...
 
 
 def task(
-    fn: Any = None, /, *, kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
-    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, supplied: str | Sequence[str] = (), **options: Any,
-) -> Any:  # fmt: skip
+    fn: Any = None,
+    /,
+    *,
+    kind: str = "",
+    client: Client | None = None,
+    retry_on: RetryOn | None = None,
+    qualified: bool | None = None,
+    aliases: str | Sequence[str] | None = None,
+    supplied: str | Sequence[str] = (),
+    **options: Any,
+) -> Any:
     """Turn a sync or async function into a task: `@task` or `@task(queue="mail", max_attempts=5)`.
 
     - `kind` identifies the task to workers in any language, and defaults to the function's name.
     - `qualified` makes that default `module.function`. ROWLOCK_QUALIFIED_KINDS=1 sets it for all tasks.
-    - `aliases` are former kinds, whose waiting tasks the function also runs.
+    - `aliases` are former kinds, whose waiting tasks the function also runs. Their unique keys and request IDs still apply.
     - `retry_on` limits retries to these exceptions and `RetryAfter`. Any other makes the task a dead letter.
     - `supplied` names the parameters that a decorator below `@task` passes, such as a database session. They are not sent.
 

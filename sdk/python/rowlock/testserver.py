@@ -22,7 +22,7 @@ from typing import Any, Protocol
 
 from rowlock import _api, _app, _declaration, _dev_server, _django, _handlers, _test_client, outbox
 from rowlock._handler_errors import HandlerErrors
-from rowlock._hosting import hosting
+from rowlock._worker.hosting import hosting
 from rowlock.client import Client, default_client
 from rowlock.errors import RowlockError
 from rowlock.tasks import Task, defined

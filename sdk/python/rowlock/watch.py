@@ -10,6 +10,7 @@ from typing import Any
 from rowlock import _http, errors, records
 from rowlock._changes import MAX_IDS
 from rowlock._failures import is_retryable
+from rowlock._lines import Line
 from rowlock._retry import LONGEST_PROXY_PAUSE, backoff
 from rowlock._validation import canonical_id
 from rowlock.records import Event
@@ -29,7 +30,7 @@ class Watch(Iterator[Event]):
         self._ids: set[str] = set()  # filtered here, if there are too many for the servers
         if len(query.get("ids") or ()) > MAX_IDS:
             self._ids, self._query = set(map(canonical_id, query["ids"])), query | {"ids": []}
-        self._line = _http.Line()
+        self._line = Line()
         self._ready: list[tuple[str, Event]] = []
         self._stream = self._open()
 

@@ -212,7 +212,7 @@ class Calls(unittest.TestCase):
     def test_a_producer_that_was_forgotten(self) -> None:
         for _ in range(12):
             self.client.enqueue("x", queue="producer")
-        self.client._producer._id = "999"
+        self.client._producer._delivery._session.id = "999"
         for _ in range(3):
             self.client.enqueue("x", queue="producer")
         self.assertEqual(self.client.queues.get("producer").pending, 15)

@@ -8,7 +8,8 @@ from io import StringIO
 from unittest import TestCase, mock
 
 from rowlock import __main__ as command
-from rowlock import _app, _supervisor
+from rowlock import _app
+from rowlock._supervisor.command import available_cpus
 from tests import supervised as app
 from tests.command import CommandTest, alive
 from tests.conformance import LONGEST, eventually
@@ -182,7 +183,7 @@ class Command(CommandTest):
         with mock.patch("os.sched_getaffinity", return_value=set(range(8)), create=True):
             for limit, expected in (("max 100000", 8), ("250000 100000", 3), ("1000 100000", 1), ("1600000 100000", 8)):
                 (self.directory / "cpu.max").write_text(limit + "\n")
-                self.assertEqual(_supervisor.available_cpus(self.directory), expected)
+                self.assertEqual(available_cpus(self.directory), expected)
 
 
 class PlainSubprocesses(CommandTest):

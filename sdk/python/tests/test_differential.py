@@ -41,7 +41,7 @@ class Differential(unittest.TestCase):
             problems += [f"{name}: {problem}" for problem in [*check_worker(task, ran, row), *check_enqueue(task, value, ran)]]
             for result in {outcome["result"] for outcome in row if "result" in outcome}:
                 try:
-                    loads(result.encode(), task._signature.receipt_hint)
+                    loads(result.encode(), task._signature.for_receipts.hint)
                 except ValueError as e:
                     problems.append(f"{name}: a receipt rejects the result: {e}")
         self.assertEqual(problems, [])

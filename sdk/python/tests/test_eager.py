@@ -41,7 +41,7 @@ class Eager(unittest.TestCase):
         throttled = note.options(unique="eager-window", unique_for=100, unique_mode="return")
         throttled.enqueue(1)
         with mock.patch("time.time", return_value=time.time() + 60):
-            _eager._tasks.get()._advanced_at -= 60
+            _eager._scopes[-1].get()._advanced_at -= 60
             self.assertTrue(throttled.enqueue(2).existing)
 
     def test_tasks_run_before_enqueue_returns(self):

@@ -80,7 +80,7 @@ class Forks(CommandTest):
                 rowlock.default_client().enqueue("x", 1, queue=queue)
                 client.codec._fresh()
 
-            with sys.modules["rowlock.client"]._default_lock, client.codec._lock, client._producer._lock:
+            with sys.modules["rowlock.client"].clients._lock, client.codec._lock, client._producer._delivery._doubts._lock:
                 join(fork(child))
         """)
 

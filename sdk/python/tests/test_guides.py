@@ -189,7 +189,7 @@ class OtherLibraries(Guide):
         names = self.module("app", flask=flask, get_db=get_db, deliver=lambda to, sender: sent.append((to, sender)))
         [code] = [code for code in blocks("docs/workers.md") if "flask" in code]
         execute(code, names)
-        self.addCleanup(hooks.remove, _hooks.around[-1])
+        self.addCleanup(hooks.remove, _hooks.around.all[-1])
         self.addCleanup(rowlock.use_client, self.client)
         app = names["app"]
         app.config["SENDER"] = "shop"

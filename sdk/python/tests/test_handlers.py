@@ -13,9 +13,10 @@ from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
 from unittest import TestCase
 
-from rowlock import Client, RowlockError, Snooze, Stopped, Worker, _channel, _text, current_task, records, task
+from rowlock import Client, RowlockError, Snooze, Stopped, Worker, _text, current_task, records, task
 from rowlock._attempt import read_task
-from rowlock._session import Lease
+from rowlock._worker import channel
+from rowlock._worker.lease import Lease
 from rowlock.running import RunningTask
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
@@ -326,7 +327,7 @@ class Encoding(TestCase):
         rng = random.Random(1)
         for _ in range(200):
             messages = [(self.text(rng), rng.randbytes(rng.randrange(300))) for _ in range(rng.randrange(6))]
-            stream, decoder, decoded = b"".join(map(_channel.encode, messages)), _channel.Decoder(), []
+            stream, decoder, decoded = b"".join(map(channel.encode, messages)), channel.Decoder(), []
             while stream:
                 size = rng.randint(1, 200)
                 decoded += decoder.feed(stream[:size])

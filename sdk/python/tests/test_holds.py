@@ -12,7 +12,8 @@ from typing import Any
 from unittest import mock
 
 import rowlock
-from rowlock import Client, InvalidError, NotFoundError, Snooze, Worker, _dispatcher, steps, task
+from rowlock import Client, InvalidError, NotFoundError, Snooze, Worker, steps, task
+from rowlock._worker.dispatcher import Dispatcher
 from rowlock.testing import Memory
 from tests.command import CommandTest
 from tests.conformance import eventually
@@ -222,12 +223,12 @@ class OnAServer(Rules, CommandTest):
 
         def wanted(dispatcher: Any, _room: int) -> int:
             """Lease all three tasks with the first request, and stop when none is left in the worker."""
-            if dispatcher._sessions[-1].seen and not (dispatcher._queued or dispatcher._running):
+            if dispatcher._sessions[-1]._requests._seen and not (dispatcher._backlog or dispatcher._running):
                 worker.stop()
-            return 0 if dispatcher._sessions[-1].seen else 3
+            return 0 if dispatcher._sessions[-1]._requests._seen else 3
 
-        with mock.patch.multiple(_dispatcher, MIN_REVIEW=math.inf, STALL=math.inf):  # noqa: SIM117
-            with mock.patch.object(_dispatcher.Dispatcher, "_wanted", wanted):
+        with mock.patch("rowlock._worker.backlog.MIN_REVIEW", math.inf), mock.patch("rowlock._worker.dispatcher.STALL", math.inf):  # noqa: SIM117
+            with mock.patch.object(Dispatcher, "_wanted", wanted):
                 worker.run()
         self.assertEqual(self.states(same, other), [("pending", 0), ("completed", 1)])
 

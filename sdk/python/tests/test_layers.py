@@ -10,18 +10,18 @@ from pathlib import Path
 PACKAGE = Path(__file__).parents[1] / "rowlock"
 
 LAYERS = {
-    "values": """_decimals _default_executor _disclosure _fork _options _patchable _switches _text _threads _validation _values*
-        _version _xchacha errors keyring options records""",
-    "transport": "_aio _api _changes _config _failures _http _level _member _plan _producer _retry _shared_waits _waits _wire",
-    "attempt": "_control _django* _hooks _interrupt _steps* _trace hooks logs running",
-    "client": "_schedule_definition _stream_reader batches client operations outbox queues schedules watch workflows",
-    "tasks": """_attempt _combiner _declaration _handlers _kind_warnings _kinds combining discovery failure_handlers outcome
-        periodic steps tasks""",
-    "worker": """_channel _dispatcher _exchange _failure_log _health _heartbeat_process _hosting _in_process _launch _loop _output
-        _pace _pool _runner _running_steps _session _signals _step_board _stream_sender _subprocesses _supervisor _template
-        worker""",
+    "values": """_base_errors _decimals _default_executor _disclosure _error_text _fork _former_kinds _options _origin _patchable
+        _request_ids _switches _text _threads _validation _values* _version _xchacha errors keyring options records""",
+    "transport": """_aio _api _changes _clients _config _delivery _failures _http _level _lines _member _network_errors _plan
+        _producer _responses _retry _shared_waits _waits _wire""",
+    "attempt": "_control _django* _hooks _interrupt _middleware _steps* _trace hooks logs running",
+    "client": """_schedule_definition _stream_reader _task_reading _task_requests batches client operations outbox queues schedules
+        watch workflows""",
+    "tasks": """_attempt _combiner _declaration _failure_log _handlers _kind_warnings _kinds combining discovery failure_handlers
+        outcome periodic steps tasks""",
+    "worker": "_worker* worker",
     "testing": "_dev_server _eager _handler_errors _memory* _test_client testing",
-    "entry points": "__init__ __main__ _app _child django* pytest_plugin sentry testserver",
+    "entry points": "__init__ __main__ _app _supervisor* django* pytest_plugin sentry testserver",
 }
 """From the lowest to the highest."""
 
@@ -57,7 +57,6 @@ def layer(module):
 class Layers(unittest.TestCase):
     def test_there_is_no_cycle(self):
         graph = {module: {other for other, _ in imports(module)} for module in FILES}
-        graph["errors"].remove("records")  # only type checkers follow this import, and records raise errors
         TopologicalSorter(graph).prepare()
 
     def test_no_module_imports_a_higher_layer(self):

@@ -78,7 +78,7 @@ class Rows(unittest.TestCase):
             "in a list": lambda: received(list[Customer], [row])[0].model_dump(),
             "in a model": lambda: received(Invoice, Invoice(customers=[row])).model_dump()["customers"][0],
             "without a signature": lambda: json.loads(NewTask("invoice", row).data()),
-            "as a result": lambda: json.loads(task_of(Any).encode_result(row)),
+            "as a result": lambda: json.loads(task_of(Any).encode_result(row).data),
         }.items():
             with self.subTest(name):
                 self.session.commit()

@@ -10,7 +10,7 @@ from typing import Any
 from unittest import mock
 
 from rowlock import Client, Worker, current_task, task
-from rowlock._exchange import Exchange
+from rowlock._worker.exchange import Exchange
 from tests.conformance import LONGEST, eventually
 from tests.server import Server
 
@@ -78,7 +78,7 @@ class Outage(unittest.TestCase):
                 outcomes = []
             return send(exchange, session, outcomes, *rest)
 
-        with mock.patch.object(Exchange, "send", hold_back), mock.patch("rowlock._dispatcher.STOP_WAIT", 2.0):
+        with mock.patch.object(Exchange, "send", hold_back), mock.patch("rowlock._worker.dispatcher.STOP_WAIT", 2.0):
             self.lose_contact({"once": 1})
             self.worker.stop()
             self.thread.join(LONGEST)

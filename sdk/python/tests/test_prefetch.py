@@ -10,17 +10,17 @@ from typing import Any
 from unittest import mock
 
 from rowlock import Client, Worker, current_task, task
-from rowlock._dispatcher import Dispatcher
-from rowlock._pace import Pace
-from rowlock._session import Lease
+from rowlock._worker.dispatcher import Dispatcher
+from rowlock._worker.lease import Lease
+from rowlock._worker.pace import Pace
 from tests.command import PACKAGE, CommandTest
 from tests.conformance import LONGEST, eventually
 
 # Runs the worker command so that it prefetches however slow the machine is. Only handler time makes it return tasks.
 COMMAND = """
 import runpy
-from rowlock import _dispatcher, _pace
-_pace.WINDOW = _pace.QUICK = _pace.MAX_WAIT = _dispatcher.STALL = 1e6
+from rowlock._worker import dispatcher, pace
+pace.WINDOW = pace.QUICK = pace.MAX_WAIT = dispatcher.STALL = 1e6
 runpy.run_module("rowlock", run_name="__main__")
 """
 
@@ -33,7 +33,12 @@ def step(slow: bool) -> None:
 
 
 def lease(time: float = 0.0, timeout: float = math.inf, **message: object) -> Lease:
-    return Lease(mock.sentinel.session, message, "task", "1", time, time, timeout, time + timeout, False)
+    return Lease(
+        mock.sentinel.session,
+        {"id": "task", "token": "1", "timeout_seconds": timeout, **message},
+        requested_at=time,
+        received_at=time,
+    )
 
 
 class Rule(unittest.TestCase):
@@ -91,8 +96,8 @@ class Overdue(unittest.TestCase):
             executor = mock.Mock(**{"slots.return_value": 2, "room.return_value": free_slots})
             dispatcher = Dispatcher(mock.Mock(), mock.Mock(), mock.Mock(), executor, lambda: 0)
             leases = [lease(), lease()]
-            dispatcher.on_leases(mock.Mock(seen=0), leases)
-            dispatcher._return_overdue(2.0)
+            dispatcher.on_leases(mock.Mock(), leases)
+            dispatcher._release_overdue(2.0)
             self.assertEqual([each.finished for each in leases], returned)
 
 
@@ -143,7 +148,7 @@ class Returns(CommandTest):
         self.check("0")
 
     @mock.patch.multiple(Pace, prefetch=lambda _: 2, patience=lambda *_: math.inf)
-    @mock.patch("rowlock._dispatcher.STALL", math.inf)
+    @mock.patch("rowlock._worker.dispatcher.STALL", math.inf)
     def test_at_shutdown(self) -> None:
         _, slow, behind = (self.enqueue(step, slow) for slow in (False, True, False))
         with Client(self.address) as client:

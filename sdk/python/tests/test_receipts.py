@@ -8,7 +8,7 @@ import uuid
 from datetime import date
 
 import rowlock
-from rowlock import _text, outcome, steps
+from rowlock import _error_text, _text, steps
 from rowlock._steps import failures
 from tests.application import Case, throw
 
@@ -51,5 +51,9 @@ class Receipts(Case):
             name = rng.choice(["A", "_Z"]) + "".join(rng.choices("aZ_9é", k=rng.randrange(9)))
             error = type(name, (Exception,), {})("".join(rng.choices(["B", ": ", "\n", ".", "' failed: "], k=rng.randrange(6))))
             of_step = failures.decode("pay", failures.summary(error, has_keys=False), failures.encode(error))
-            for message in (outcome.describe(error, "note"), failures.summary(error, has_keys=False), outcome.describe(of_step)):
+            for message in (
+                _error_text.describe(error, "note"),
+                failures.summary(error, has_keys=False),
+                _error_text.describe(of_step),
+            ):
                 self.assertEqual(_text.error_type(message), name, message)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from rowlock import Client, UnavailableError, current_task, task
 from rowlock._attempt import read_task
-from rowlock._output import Output
+from rowlock._worker.output import Output
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
 from tests.supervised import record

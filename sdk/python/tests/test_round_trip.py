@@ -152,7 +152,7 @@ class RoundTrip(unittest.TestCase):
         hint, value = call
         handler = task_of(hint)
         self.assertEqual(repr(handler.arguments(handler.new(value).data()).args), repr((value,)))
-        self.assertEqual(repr(loads(handler.encode_result(value), hint)), repr(value))
+        self.assertEqual(repr(loads(handler.encode_result(value).data, hint)), repr(value))
 
     @deterministic
     @given(calls([*LEAVES, (float, st.floats()), (timedelta, st.timedeltas()), *map(model, KEYS)], ambiguous))

@@ -5,8 +5,8 @@ import random
 import unittest
 from unittest import mock
 
-from rowlock._running_steps import fields
-from rowlock._step_board import SLOTS, Step, StepBoard, shared_file
+from rowlock._worker.running_steps import fields
+from rowlock._worker.step_board import SLOTS, Step, StepBoard, shared_file
 from tests import hung_steps as app
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually

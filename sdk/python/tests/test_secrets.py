@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from rowlock import Client, outcome
+from rowlock import Client, _error_text
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
 from tests.test_failure_handlers import keyring
@@ -62,8 +62,8 @@ class Secrets(CommandTest):
 
     def test_django_keeps_the_path_of_the_class(self) -> None:
         error = KeyError(MARKER)
-        vars(error)[outcome.CLASS_PATH] = "builtins.KeyError"
-        self.assertEqual(outcome.disclose(error), "builtins.KeyError")
+        vars(error)[_error_text.CLASS_PATH] = "builtins.KeyError"
+        self.assertEqual(_error_text.disclose(error), "builtins.KeyError")
 
     def test_combined_call_with_keys(self) -> None:
         self.worker("--processes", "0", "--concurrency", "2", target="tests.secret_tasks", ROWLOCK_PAYLOAD_KEYS=keyring(self).path)

@@ -3,8 +3,8 @@
 import signal
 from unittest import TestCase, mock
 
-from rowlock import Worker, _signals
-from rowlock._signals import StopSignals
+from rowlock import Worker
+from rowlock._worker.signals import StopSignals
 from tests import supervised as app
 from tests.command import CommandTest
 
@@ -17,7 +17,7 @@ def handle(test, number, handler):
 
 class Counting(TestCase):
     def count(self, *numbers, echo=600):
-        with mock.patch.object(_signals, "ECHO", echo), StopSignals() as signals:
+        with mock.patch("rowlock._worker.signals.ECHO", echo), StopSignals() as signals:
             for number in numbers:
                 signal.raise_signal(number)
         return signals.count

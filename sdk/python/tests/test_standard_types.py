@@ -251,11 +251,11 @@ class Results(unittest.TestCase):
                 with self.assertLogs("rowlock", "WARNING"):
                     tasks.run()
                 self.assertRaisesRegex(InvalidError, "was dropped", receipt.result)
-        self.assertEqual(Task(lambda: None).encode_result({1: "a", "2": {1: PRICE}}), b'{"1":"a","2":{"1":"9.99"}}')
+        self.assertEqual(Task(lambda: None).encode_result({1: "a", "2": {1: PRICE}}).data, b'{"1":"a","2":{"1":"9.99"}}')
 
     def test_a_deep_result(self):
         value = json.loads("[" * 600 + "]" * 600)
-        self.assertEqual(len(Task(lambda: None).encode_result(value)), 1200)
+        self.assertEqual(len(Task(lambda: None).encode_result(value).data), 1200)
 
     def test_every_reader_reports_a_dropped_result(self):
         self.assertRaisesRegex(InvalidError, "task 7 was dropped", TaskInfo(id="7", result=DROPPED).decode_result)

@@ -26,7 +26,7 @@ from rowlock import (
     steps,
     task,
 )
-from rowlock._runner import Runner
+from rowlock._worker.runner import Runner
 from rowlock.keyring import Keyring
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually

@@ -7,7 +7,8 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from rowlock import Client, NotFoundError, StateError, Worker, _aio, _stream_sender, steps, task, testing
+from rowlock import Client, NotFoundError, StateError, Worker, _aio, steps, task, testing
+from rowlock._worker import stream_sender
 from tests import streaming
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
@@ -86,7 +87,7 @@ class Streams(StreamTest):
         self.assert_answers(self.client.stream(task_id, "answer"))
 
     def test_a_run_ends_at_its_limit_and_frees_its_memory(self):
-        with mock.patch.object(_stream_sender, "MAX_TOTAL", 3 << 19):
+        with mock.patch.object(stream_sender, "MAX_TOTAL", 3 << 19):
             self.start()
             for name in "ab":
                 events = self.client.stream(self.enqueue(streaming.verbose, self.gate(name)).id, "answer")
@@ -104,7 +105,7 @@ class Streams(StreamTest):
         self.assert_result(self.client.stream(task_id, "answer"))
 
     def assert_only_the_result_arrives(self, **options):
-        with mock.patch.object(_stream_sender.StreamSender, "opener") as opener:
+        with mock.patch.object(stream_sender.StreamSender, "opener") as opener:
             self.start(**options)
             self.open("1", "2")
             self.assert_result(self.client.stream(self.enqueue(streaming.blocking, self.gate()).id, "answer"))

@@ -397,7 +397,7 @@ class TestServer(unittest.TestCase):
             from django.db import connections
 
             settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db", "CONN_MAX_AGE": None}})
-            used, rowlock._runner.THREAD_EXIT_TIMEOUT = [], 60
+            used, rowlock._worker.runner.THREAD_EXIT_TIMEOUT = [], 60
 
             @rowlock.task
             def query():

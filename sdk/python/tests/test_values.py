@@ -405,7 +405,7 @@ class Values(unittest.TestCase):
     def test_a_result_that_would_change_is_logged_once(self):
         handler = task_of(Charge)
         with self.assertLogs("rowlock", "WARNING") as logs:
-            self.assertEqual([handler.encode_result(Urgent(1)) for _ in range(2)], [b'{"order":1}'] * 2)
+            self.assertEqual([handler.encode_result(Urgent(1)).data for _ in range(2)], [b'{"order":1}'] * 2)
         self.assertEqual(len(logs.output), 1)
 
     def test_scalars_do_not_import_pydantic(self):

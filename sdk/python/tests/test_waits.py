@@ -97,7 +97,7 @@ class ManyWaits(CommandTest):
     def test_the_time_in_the_queue_of_lookups_counts_towards_the_timeout(self) -> None:
         with (
             Client(self.server.address) as client,
-            mock.patch.object(_waits._of(client._caller), "_short_calls") as turns,
+            mock.patch.object(client._waits.get()._short_calls, "_turns") as turns,
             mock.patch.object(client._caller, "call", wraps=client._caller.call) as call,
         ):
             turns.acquire.side_effect = lambda timeout: time.sleep(0.2) is None

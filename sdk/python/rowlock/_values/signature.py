@@ -21,10 +21,11 @@ from contextlib import suppress
 from typing import Any
 
 from rowlock._disclosure import quoting
-from rowlock._values import compare, fallback, hints, layout, orm, stored
+from rowlock._values import compare, fallback, hints, layout, orm, results, stored
 from rowlock._values.compare import Difference, Effect
-from rowlock._values.encode import DROPPED, KeyCollision, dumps, dumps_distinct, parse_distinct
+from rowlock._values.encode import DROPPED, KeyCollision, dumps, is_plain, parse_distinct
 from rowlock._values.once import Warnings
+from rowlock._values.stored import Encoded
 from rowlock._values.typed import MarksByName, NilType, Trial, Type, best_encoding, is_record
 from rowlock.errors import InvalidError
 
@@ -58,9 +59,10 @@ class _Resolved:
             if len(signature.parameters) == 1 and is_record(hint) and not is_union:
                 self.whole = name
         self.result = Type(hints.resolve(signature.return_annotation, self.namespace, self.missing, local))
-        self.receipt_hint = self.result.hint
-        if not (self.result.is_any or self.result.hint is bytes or fallback.annotations_of(fn)):
-            self.receipt_hint = typing.Annotated[self.result.hint, fallback.UNCHECKED]
+        is_checked = self.result.is_any or self.result.hint is bytes or fallback.annotations_of(fn)
+        self.for_receipts = results.OfFunction(
+            self.result.hint if is_checked else typing.Annotated[self.result.hint, fallback.UNCHECKED]
+        )
 
     @functools.cached_property
     def with_nil(self) -> _Resolved:
@@ -107,9 +109,9 @@ class Signature:
         return self._resolve().result.hint
 
     @property
-    def receipt_hint(self) -> Any:
+    def for_receipts(self) -> results.OfFunction:
         """The type with which a receipt reads the result."""
-        return self._resolve().receipt_hint
+        return self._resolve().for_receipts
 
     def never_sent_by(self, sender: Signature) -> list[str]:
         """Return the required parameters that no call of `sender` provides, as far as the two signatures show."""
@@ -183,32 +185,41 @@ class Signature:
             return dict(zip(self._names, (*args, *kwargs.values()), strict=True))
         return self._signature.bind(*args, **kwargs).arguments
 
-    def encode_result(self, value: Any, has_keys: Callable[[], bool] = bool) -> bytes:
-        """Return a result as JSON. A result that its annotation would change is only logged, because the task has already run."""
+    def encode_result(self, value: Any, has_keys: Callable[[], bool] = bool) -> Encoded:
+        """Return a result as JSON, with its types. One that would still change is only logged, because the task has already run."""
         try:
             orm.load(value)
         except orm.NotLoaded as e:
             return self._drop(f"{e}: return its primary key, or refresh it before its session is closed")
+
+        result = self._resolve().result
         try:
-            return self._encode_result(value, self._resolve().result, has_keys)
+            if result.is_any or type(value) in result.unchanged:
+                return _encode_unchecked(value, result.hint)
+            return self._encode_annotated(value, result.hint, has_keys)
         except KeyCollision as e:
             return self._drop(str(e))
 
-    def _drop(self, why: str) -> bytes:
+    def _drop(self, why: str) -> Encoded:
         self._warnings.warn("dropped", f"the result of {self._kind} is dropped: {why}")
-        return DROPPED
+        return Encoded(DROPPED)
 
-    def _encode_result(self, value: Any, result: Type, has_keys: Callable[[], bool]) -> bytes:
-        if result.is_any or type(value) in result.unchanged:
-            return dumps_distinct(value)
+    def _encode_annotated(self, value: Any, hint: Any, has_keys: Callable[[], bool]) -> Encoded:
+        """Choose the JSON without regard to the types, because some readers do not get those."""
         try:
-            (data, _), difference = stored.encode_json("result", value, result.hint, with_types=False)
+            encoded, difference = stored.encode_json("result", value, hint, with_types=False)
         except Exception as e:  # including those of the program's own validators
-            data, difference = dumps(value), Difference(Effect.LOST, str(e))
+            encoded = Encoded(dumps(value))
+            difference = Difference(Effect.LOST, str(e))
         if difference.effect > Effect.EQUAL:
-            parse_distinct(data)
+            parse_distinct(encoded.data)
+
+        if difference.effect and (found := results.types_of(value, hint, encoded.data)):
+            types, difference = found
+            encoded = Encoded(encoded.data, types)
+        if difference.effect > Effect.EQUAL:
             self._warnings.warn("return", f"the result of {self._kind} does not match its annotation", difference.message, has_keys)
-        return data
+        return encoded
 
     def decode(self, payload: bytes, sender: Signature | None = None) -> inspect.BoundArguments:
         """Return the arguments in a payload. Raise Permanent if it is invalid, or else `UnknownArgument`.
@@ -333,6 +344,16 @@ class Signature:
             if name not in arguments:
                 raise ValueError(f"argument {name} is missing")
         return arguments
+
+
+def _encode_unchecked(value: Any, hint: Any) -> Encoded:
+    """Encode a result that its annotation, if any, cannot refuse."""
+    data = dumps(value)
+    if is_plain(value):
+        return Encoded(data)
+    parse_distinct(data)
+    found = results.types_of(value, hint, data)
+    return Encoded(data, found[0] if found else b"")
 
 
 def _without(signature: inspect.Signature, names: Collection[str]) -> inspect.Signature:

@@ -31,7 +31,7 @@ class Encoded(NamedTuple):
 
     data: bytes
     marks: bytes = b""
-    """The JSON of its marks, if it needs any. A journal entry stores them as `value_types`."""
+    """The JSON of its marks, if it needs any. A journal entry stores them as `value_types`, and a task as `result_types`."""
 
 
 def check_size(what: str, data: bytes) -> None:

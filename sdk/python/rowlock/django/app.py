@@ -4,7 +4,7 @@ import django
 from django.apps import apps
 
 from rowlock._handlers import queues_of
-from rowlock._hosting import hosting
+from rowlock._worker.hosting import hosting
 from rowlock.django import autodiscover
 from rowlock.errors import InvalidError
 from rowlock.worker import Worker

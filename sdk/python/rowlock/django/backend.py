@@ -33,6 +33,7 @@ import rowlock
 from rowlock import outcome, records
 from rowlock._control import codec_may_shrink, control, is_last_attempt, postpone_for_argument
 from rowlock._declaration import retry_test
+from rowlock._error_text import CLASS_PATH
 from rowlock._steps.journal import journal_of
 from rowlock._trace import MAX_LABELS
 from rowlock.django import _arguments, _json, autodiscover
@@ -275,7 +276,7 @@ class _Attempt:
             return
         if (journal and journal.is_cancellation(e)) or (self._running.stopped and not isinstance(e, Exception)):
             return
-        path = vars(e)[outcome.CLASS_PATH] = f"{type(e).__module__}.{type(e).__qualname__}"
+        path = vars(e)[CLASS_PATH] = f"{type(e).__module__}.{type(e).__qualname__}"
         self.result.errors.append(TaskError(exception_class_path=path, traceback="".join(traceback.format_exception(e))))
         if isinstance(e, rowlock.Permanent) or is_last_attempt(self._running) or outcome.why_no_retry(self._running, e):
             _update(self.result, status=TaskResultStatus.FAILED, finished_at=timezone.now())

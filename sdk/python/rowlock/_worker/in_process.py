@@ -9,17 +9,18 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from functools import partial
 
 from rowlock import errors
 from rowlock._attempt import read_task
-from rowlock._dispatcher import Dispatcher, Settings
 from rowlock._failure_log import report_failure
-from rowlock._hosting import Application
 from rowlock._http import Message
-from rowlock._loop import Loop
-from rowlock._runner import Runner
-from rowlock._session import Lease
-from rowlock._step_board import StepBoard
+from rowlock._worker.executor import Events, Settings
+from rowlock._worker.hosting import Application
+from rowlock._worker.lease import Lease
+from rowlock._worker.loop import Loop
+from rowlock._worker.runner import Runner
+from rowlock._worker.step_board import StepBoard
 
 log = logging.getLogger("rowlock.worker")
 
@@ -30,23 +31,25 @@ class InProcessExecutor:
     supervised = False
 
     def __init__(
-        self, app: Application, loop: Loop, settings: Settings, max_stuck: int, announce: Callable[[], None], board: StepBoard
+        self, app: Application, loop: Loop, settings: Settings, *, board: StepBoard, max_stuck: int, announce: Callable[[], None]
     ) -> None:
         self.runner = Runner(
             app,
-            lambda outcome: loop.post(self._on_outcome, outcome),
-            lambda *progress: loop.post(self._on_progress, *progress),
             board,
+            on_outcome=partial(loop.post, self._on_outcome),
+            on_progress=partial(loop.post, self._on_progress),
         )
         self.stuck: set[Lease] = set()
         self.leaks_threads = False  # over `max_stuck` cancelled calls are still running
         self.announce = announce
         self.flush = self.runner.flush
         self.running_steps = board.read
-        self._settings, self._max_stuck, self._on_failure = settings, max_stuck, app.on_failure
-        self._leases: dict[str, Lease] = {}
+        self._settings = settings
+        self._max_stuck = max_stuck
+        self._on_failure = app.on_failure
+        self._leases: dict[str, Lease] = {}  # by token, including the stuck ones
 
-    def attach(self, dispatcher: Dispatcher) -> None:
+    def attach(self, dispatcher: Events) -> None:
         self._dispatcher = dispatcher
 
     def slots(self) -> int:

@@ -17,10 +17,12 @@ from collections import deque
 from contextlib import suppress
 from typing import Any
 
-from rowlock import _channel, _running_steps, errors
+from rowlock import errors
 from rowlock._api import Api, transport_of
 from rowlock._http import Transport
-from rowlock._step_board import StepBoard
+from rowlock._worker import running_steps
+from rowlock._worker.channel import Channel
+from rowlock._worker.step_board import StepBoard
 from rowlock.running import now
 
 START_TIMEOUT = 30.0  # seconds after which the worker starts although the helper is not ready
@@ -31,7 +33,7 @@ class HeartbeatProcess:
 
     def __init__(self, transport: Transport, board_fd: int | None) -> None:
         fds = [] if board_fd is None else [board_fd]
-        self._process, self._channel = _channel.spawn(__name__, flags=["-S"], fds=fds)
+        self._process, self._channel = _spawn(fds)
         self._channel.receive(START_TIMEOUT)  # the first handler's lease could expire while the helper is still starting
         self._changes: deque[tuple[Any, ...]] = deque([("config", transport.config)])
         self._interval = 1.0
@@ -78,14 +80,31 @@ class HeartbeatProcess:
         self._process.kill()
         with suppress(subprocess.TimeoutExpired):
             self._process.wait(5)
-        self._channel.socket.close()
+        self._channel.close()
+
+
+def _spawn(fds: list[int]) -> tuple[subprocess.Popen[bytes], Channel]:
+    """Call `main` in a new interpreter with this one's module path, out of reach of the terminal's signals."""
+    ours, theirs = socket.socketpair()
+    with theirs:
+        passed = [theirs.fileno(), *fds]
+        path = [entry for entry in sys.path if isinstance(entry, str)]
+        program = f"import sys; sys.path[:] = {path!a}; from {__name__} import main; main(*{passed})"
+        try:
+            process = subprocess.Popen([sys.executable, "-S", "-c", program], pass_fds=passed, start_new_session=True)
+        except OSError:
+            ours.close()
+            raise
+    channel = Channel(ours)
+    channel.close_in_forks()
+    return process, channel
 
 
 def main(fd: int, board_fd: int | None = None) -> None:
     """Run the helper until the worker's end of the channel closes."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)  # a service manager signals every process; the worker still needs this one
-    channel = _channel.Channel(socket.socket(fileno=fd))
+    channel = Channel(socket.socket(fileno=fd))
     channel.send("ready")
     transport: Transport | None = None
     started = True
@@ -97,7 +116,7 @@ def main(fd: int, board_fd: int | None = None) -> None:
     def heartbeat() -> None:
         if held and transport is not None:
             leases = [{"task_id": task_id, "token": token, "started": started} for token, task_id in held.items()]
-            steps = _running_steps.fields(board.read(), held, now())
+            steps = running_steps.fields(board.read(), held, now())
             with suppress(errors.RowlockError):
                 transport.call("POST", f"/v1/sessions/{session}:heartbeat", {"held": leases, **steps})
 

@@ -16,7 +16,8 @@ from dataclasses import dataclass, field
 
 from rowlock import _text, errors
 from rowlock._failures import is_retryable
-from rowlock._http import Lines, Message
+from rowlock._http import Message
+from rowlock._lines import Lines
 from rowlock.client import Client
 from rowlock.running import RunningTask
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from rowlock._http import Message
-from rowlock._step_board import Step
+from rowlock._worker.step_board import Step
 
 MIN_AGE = 1.0  # seconds; a quicker step would end before anyone could read its name
 MAX_BYTES = 128 << 10  # of the list, in which a step counts as its name plus OVERHEAD; all SDKs use the same numbers

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 
-from rowlock._session import Lease
+from rowlock._worker.lease import Lease
 
 # Times are in seconds.
 WINDOW = 0.02  # prefetch as many tasks as finished in this much handler time per slot

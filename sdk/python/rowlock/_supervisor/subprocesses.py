@@ -1,4 +1,4 @@
-"""Runs independent workers as plain subprocesses where `_pool` cannot: on Windows, and for a client with a custom caller."""
+"""Runs independent workers as plain subprocesses where `pool` cannot: on Windows, and for a client with a custom caller."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import subprocess
 import time
 from collections.abc import Callable, Sequence
 
-from rowlock import _launch
+from rowlock._supervisor import launch
 
 log = logging.getLogger("rowlock")
 
@@ -19,8 +19,8 @@ RESTART_DELAY = 1.0
 
 def run(arguments: Sequence[str], options: argparse.Namespace, stop_requests: Callable[[], int]) -> int:
     """Run the command line in each process until all have exited, and return the first status that is not 0."""
-    plain = [*_launch.plain_command("from rowlock.__main__ import main; sys.exit(main())"), *arguments]
-    command = _launch.own_command() if options.rerun_launcher else plain
+    plain = [*launch.plain_command("from rowlock.__main__ import main; sys.exit(main())"), *arguments]
+    command = launch.own_command() if options.rerun_launcher else plain
     running: list[subprocess.Popen[bytes]] = []
     start_times = [0.0] * options.processes
     status = forwarded = 0
@@ -32,7 +32,7 @@ def run(arguments: Sequence[str], options: argparse.Namespace, stop_requests: Ca
                     process.terminate()
             while start_times and start_times[0] <= time.monotonic():
                 del start_times[0]
-                running.append(_launch.start_subprocess(command, options.required_hooks))
+                running.append(launch.start_subprocess(command, options.required_hooks))
             time.sleep(POLL_INTERVAL)
             for process in [p for p in running if p.poll() is not None]:
                 running.remove(process)

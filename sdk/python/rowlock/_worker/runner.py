@@ -1,4 +1,4 @@
-"""Runs a worker's attempts in this process, and encodes their outcomes."""
+"""Runs a worker's attempts in this process."""
 
 from __future__ import annotations
 
@@ -7,24 +7,26 @@ import inspect
 import logging
 import math
 import traceback
-from base64 import b64encode
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from typing import Any
 
-from rowlock import _decimals, _django, _stream_sender, _text, errors, outcome
-from rowlock._attempt import Attempt, encode_result, read_task
+from rowlock import _decimals, _django, _text, errors, outcome
+from rowlock._attempt import Attempt, read_task
 from rowlock._control import control, wait_for_worker
+from rowlock._error_text import FRAMES
 from rowlock._failure_log import log_failure
-from rowlock._hosting import Application, Hook
 from rowlock._http import Message
-from rowlock._output import Output, capture_logs
-from rowlock._step_board import StepBoard
 from rowlock._steps.journal import journal_of
 from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread, ThreadPool
+from rowlock._worker import report
+from rowlock._worker.hosting import Application, Hook
+from rowlock._worker.output import Output, capture_logs
+from rowlock._worker.step_board import StepBoard
+from rowlock._worker.stream_sender import StreamSender
 from rowlock.logs import context_of
 from rowlock.outcome import Outcome
 from rowlock.running import RunningTask, now
@@ -33,7 +35,6 @@ from rowlock.tasks import Task
 log = logging.getLogger("rowlock.worker")
 
 MAX_PROGRESS = 1000  # bytes of a progress message
-MAX_HOLD_REASON = 256  # bytes
 STOP_HOOK_TIMEOUT = 10.0  # seconds for an async stop hook, whose event loop a stuck handler may block
 THREAD_EXIT_TIMEOUT = 5.0  # seconds for threads to close their database connections
 
@@ -42,26 +43,33 @@ class Runner:
     """Runs sync handlers in threads and async ones on an event loop. The callbacks are called from those threads.
 
     `on_begin` gets the token of each task that allows one worker death, before any of the application's code runs for it.
+
+    Invariant: an attempt is in `_attempts` from `accept` until just before its one call of `on_outcome`.
     """
 
     def __init__(
         self,
         app: Application,
+        board: StepBoard,
+        *,
         on_outcome: Callable[[Message], None],
         on_progress: Callable[[str, int, str], None],
-        board: StepBoard,
         on_begin: Callable[[str], None] = lambda _: None,
     ) -> None:
-        self._app, self._on_outcome, self._on_progress = app, on_outcome, on_progress
+        self._app = app
         self._board = board
+        self._on_outcome = on_outcome
+        self._on_progress = on_progress
         self._on_begin = on_begin
+
+        self._attempts: dict[str, Attempt] = {}  # by token
+        self._new: list[Attempt] = []  # those that the next `flush` starts
+        self._overdue: dict[str, Attempt] = {}  # those that `interrupt` stops
+
         self._threads = ThreadPool("rowlock", _django.in_own_thread)
         self._async = AsyncThread()
-        self._attempts: dict[str, Attempt] = {}
-        self._new: list[Attempt] = []
-        self._overdue: dict[str, Attempt] = {}
         self._output: Output | None = None
-        self._streams: _stream_sender.StreamSender | None = None
+        self._streams: StreamSender | None = None
         self._store = Store(app.client, self._decrypt)
         self._new_context: Callable[[], Context] = Context
         self.lend_thread = self._threads.lend_thread
@@ -79,7 +87,7 @@ class Runner:
         self._new_context = _decimals.context_factory()
         if self._app.send_output:
             self._output = Output(self._app.client)
-            self._streams = _stream_sender.StreamSender(self._app.client)
+            self._streams = StreamSender(self._app.client)
             capture_logs()
         return self
 
@@ -109,9 +117,11 @@ class Runner:
 
     def accept(self, message: Message) -> None:
         """Prepare an attempt; `flush` starts it."""
-        running, token = read_task(message), str(message["token"])
+        running = read_task(message)
+        token = str(message["token"])
         attempt = Attempt(running, store=self._store, middleware=self._app.middleware, context=self._new_context())
         self._attempts[token] = attempt
+
         state = attempt.connect(message, message.get("timeout_at", math.inf))
         state.worker.note = partial(self._progress, token)
         state.worker.expects_deploys = self._app.expects_deploys
@@ -122,13 +132,14 @@ class Runner:
         if self._streams is not None:
             state.worker.open_stream = self._streams.opener(running)
         state.worker.note_step = self._board.note
-        if (report := self._app.on_failure) is not None:
-            state.retrying.on_step_retry += (lambda error, _: report(running, error),)
+        if (on_failure := self._app.on_failure) is not None:
+            state.retrying.on_step_retry += (lambda error, _: on_failure(running, error),)
         self._new.append(attempt)
 
     def flush(self) -> None:
         """Start the accepted attempts."""
-        new, self._new = self._new, []
+        new = self._new
+        self._new = []
         for attempt in new:
             task = self._app.handler_for(attempt.running)
             if task is not None and task.is_async:
@@ -158,28 +169,14 @@ class Runner:
             return ""
         attempt.control.stopping.abandoned = True
         self._overdue[token] = attempt
-        frames = []
-        if (target := attempt.occupied()) is not None and (frame := target.frame()):
-            frames = [f for f, _ in traceback.walk_stack(frame)][::-1]
-        elif attempt.coroutine is not None:
-            awaited: Any = attempt.coroutine.get_coro()
-            while frame := getattr(awaited, "cr_frame", None):
-                frames.append(frame)
-                awaited = awaited.cr_await
-        while any(f.f_globals is vars(outcome) for f in frames[:-1]):  # omit the worker's own frames
-            del frames[0]
-        return "".join(traceback.StackSummary.extract((f, f.f_lineno) for f in frames[-outcome.FRAMES :]).format()).rstrip()
+        return _stack_of(attempt)
 
     def interrupt(self, cleanup_timeout: float) -> list[str]:
         """Raise exceptions in overdue handlers, and return the tokens of those that have got one. Call it periodically."""
-        self._overdue = {token: a for token, a in self._overdue.items() if token in self._attempts}
+        self._overdue = {token: attempt for token, attempt in self._overdue.items() if token in self._attempts}
         for attempt in self._overdue.values():
             attempt.interrupt(cleanup_timeout)
-        return [
-            token
-            for token, a in self._overdue.items()
-            if a.control.stopping.told or (a.coroutine is not None and a.occupied() is None)
-        ]
+        return [token for token, attempt in self._overdue.items() if _has_got_exception(attempt)]
 
     def has_suspended(self, token: str) -> bool:
         """Report whether the task was suspended in the place of its handler, which can then record nothing more."""
@@ -235,68 +232,83 @@ class Runner:
         return message
 
     def _conclude(self, running: RunningTask, end: Outcome, began: float) -> Message:
-        state = control(running)
-        if state.stopping.interrupted and not state.stopping.abandoned and end.state != "suspended":
+        """Log the end of an attempt, forget the attempt, and return its outcome message. `took` is for the dispatcher."""
+        stopping = control(running).stopping
+        if stopping.interrupted and not stopping.abandoned and end.state != "suspended":
             end = Outcome("released")  # at a shutdown; even if it has caught the exception, its work is incomplete
+
+        result = report.of(running, end, self._app.client.codec)
         try:
-            end = encode_result(running, self._app.client.codec, end)
-            result = self._encode(running, end)
-        except Exception as e:
-            cause = f"{outcome.FINISHED}, but the codec failed on its result: " if end.state == "completed" else ""
-            text = _text.truncate(cause + outcome.describe(e), outcome.MAX_ERROR)
-            end = Outcome("failed", error=text, exception=e, disclosed=cause + outcome.disclose(e))
-            result = self._encode(running, end)
-        disclosed = ""
-        if "failed" in result and self._store.has_keys(running.id):
-            result["failed"]["message"] = disclosed = end.disclosed
-        try:
-            if end.state in ("failed", "permanent") and not state.stopping.abandoned:
-                if end.exception is not None:
-                    running.write("".join(traceback.format_exception(end.exception)))
-                error = end.exception or RuntimeError(end.error)
-                if self._app.on_failure is not None:
-                    self._app.on_failure(running, error)
-                log_failure(running, error, end.state == "permanent", end.no_retry, disclosed)
-                self._pass_earlier_errors(running)
-            elif "unreached" in result:
-                text = "task %s (%s) is postponed without using an attempt, for a worker with newer code: %s"
-                log.warning(text, running.id, running.kind, state.unreached, extra=context_of(running))
+            self._log(running, result)
         except Exception:  # a broken log filter must not lose the outcome
             traceback.print_exc()
+
+        message = {"task_id": running.id, "token": str(running.token), **result.fields}
         if journal := journal_of(running):
-            result |= journal.report(end.state)
-        if state.steps.journal is not None and (end.state in ("completed", "permanent") or running.stopped == "cancelled"):
+            message |= journal.report(result.end.state)
+        self._forget(running, result.end)
+        message["took"] = now() - began
+        return message
+
+    def _log(self, running: RunningTask, result: report.Report) -> None:
+        end = result.end
+        if "unreached" in result.fields:
+            text = "task %s (%s) is postponed without using an attempt, for a worker with newer code: %s"
+            log.warning(text, running.id, running.kind, result.fields["unreached"], extra=context_of(running))
+        if "failed" not in result.fields or control(running).stopping.abandoned:  # a stuck handler is already reported
+            return
+
+        if end.exception is not None:
+            running.write("".join(traceback.format_exception(end.exception)))
+        error = end.exception or RuntimeError(end.error)
+        if self._app.on_failure is not None:
+            self._app.on_failure(running, error)
+        log_failure(running, error, serious=end.state == "permanent", remark=end.no_retry, disclosed=result.disclosed)
+        self._pass_earlier_errors(running)
+
+    def _forget(self, running: RunningTask, end: Outcome) -> None:
+        state = control(running)
+        is_last = end.state in ("completed", "permanent") or running.stopped == "cancelled"
+        if is_last and state.steps.journal is not None:
             self._store.cache.drop(running.id)
         state.disconnect()
         if self._output is not None:
             self._output.end(running)
-        self._board.drop(str(running.token))
-        del self._attempts[str(running.token)]
-        return {"task_id": running.id, "token": str(running.token), "took": now() - began, **result}
+
+        token = str(running.token)
+        self._board.drop(token)
+        del self._attempts[token]
 
     def _pass_earlier_errors(self, running: RunningTask) -> None:
-        if (receive := control(running).retrying.on_earlier_errors) is not None:
-            with suppress(errors.RowlockError):  # the worker's token may not read tasks
-                task = self._app.client.call("GET", f"/v1/tasks/{running.id}", query={"omit_payload": True}, retry_for=0.0)["task"]
-                if not task.get("redacted"):
-                    receive([error.get("message", "") for error in task.get("errors", ())])
+        """Give an error tracker the task's earlier errors, if it has asked for them."""
+        receive = control(running).retrying.on_earlier_errors
+        if receive is None:
+            return
+        with suppress(errors.RowlockError):  # the worker's token may not read tasks
+            task = self._app.client.call("GET", f"/v1/tasks/{running.id}", query={"omit_payload": True}, retry_for=0.0)["task"]
+            if not task.get("redacted"):
+                receive([error.get("message", "") for error in task.get("errors", ())])
 
-    def _encode(self, running: RunningTask, end: Outcome) -> Message:
-        if end.state == "completed":
-            return {"completed": b64encode(end.result).decode()}
-        if end.state == "suspended":
-            return {"suspended": end.suspension}
-        if end.state == "released":
-            return {"released": True}
-        if not math.isfinite(end.delay):
-            problem = f"the delay must be finite, not {end.delay}"
-            raise ValueError(f"{end.error}\n{problem}" if end.error else problem)
-        delay = max(end.delay, 0.0)
-        if end.state == "snoozed":
-            state, snooze = control(running), dict[str, Any](snoozed_seconds=delay)
-            if state.unreached:
-                snooze["unreached"] = state.unreached
-            if end.hold_key and delay:
-                snooze["hold_key"] = {"reason": _text.truncate(end.hold_reason, MAX_HOLD_REASON)}
-            return snooze
-        return {"failed": {"message": end.error, "permanent": end.state == "permanent", "retry_after_seconds": delay}}
+
+def _stack_of(attempt: Attempt) -> str:
+    """Format the innermost frames of a handler that is still running."""
+    frames = []
+    if (target := attempt.occupied()) is not None and (innermost := target.frame()):
+        frames = [frame for frame, _ in traceback.walk_stack(innermost)][::-1]
+    elif attempt.coroutine is not None:
+        awaited: Any = attempt.coroutine.get_coro()
+        while suspended := getattr(awaited, "cr_frame", None):
+            frames.append(suspended)
+            awaited = awaited.cr_await
+
+    while any(frame.f_globals is vars(outcome) for frame in frames[:-1]):  # omit the worker's own frames
+        del frames[0]
+    summary = traceback.StackSummary.extract((frame, frame.f_lineno) for frame in frames[-FRAMES:])
+    return "".join(summary.format()).rstrip()
+
+
+def _has_got_exception(attempt: Attempt) -> bool:
+    """Report whether a handler was told to stop by an exception. An async one was, unless it blocks its event loop."""
+    if attempt.control.stopping.told:
+        return True
+    return attempt.coroutine is not None and attempt.occupied() is None

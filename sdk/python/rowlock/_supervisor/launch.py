@@ -41,7 +41,7 @@ def own_command() -> list[str]:
 def hooks() -> Counter[str]:
     """Count this process's hooks by name. A script that is also imported as a module registers them twice, which counts once."""
     in_script, elsewhere = Counter[str](), Counter[str]()
-    for hook in (*_hooks.before, *_hooks.after, *_hooks.around):
+    for hook in (*_hooks.before.all, *_hooks.after.all, *_hooks.around.all):
         (in_script if getattr(hook, "__module__", "") == "__main__" else elsewhere)[_kinds.path_of(hook)] += 1
     return in_script | elsewhere
 

@@ -1,7 +1,7 @@
 """A template is a process that has imported the application and runs no task. Forking it costs far less than another import.
 
-The supervisor sends one byte with the descriptors for a copy. The template sends ("forked", pid) and later ("exited", pid, status),
-or ("failed", error). Every copy runs the `atexit` functions that the application registered at import.
+The supervisor sends one byte with the descriptors for a copy. The template answers with `_Forked` and later `_Exited`, or with
+`_ForkFailed`. Every copy runs the `atexit` functions that the application registered at import.
 """
 
 from __future__ import annotations
@@ -15,9 +15,11 @@ import sys
 import weakref
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
-from rowlock._channel import Channel
-from rowlock._signals import StopSignals
+from rowlock._supervisor.messages import BecameTemplate
+from rowlock._worker.channel import Channel
+from rowlock._worker.signals import StopSignals
 from rowlock.running import now
 
 # Times are in seconds.
@@ -27,13 +29,28 @@ FORK_TIMEOUT = 10.0
 MAX_DESCRIPTORS = 3  # of a copy: its channel, its lifeline and its step board
 
 
+class _Forked(NamedTuple):
+    pid: int
+
+
+class _ForkFailed(NamedTuple):
+    error: OSError
+
+
+class _Exited(NamedTuple):
+    pid: int
+    status: int
+
+
 class Template:
     """The supervisor's side."""
 
     def __init__(self, process: subprocess.Popen[bytes], channel: Channel, lifeline: int) -> None:
-        self.process, self._channel, self._lifeline = process, channel, lifeline
+        self.process = process
+        self._channel = channel
+        self._lifeline = lifeline
         self._copies: dict[int, Copy] = {}
-        self._newest: Copy | OSError | None = None
+        self._newest: Copy | OSError | None = None  # the answer that `fork` waits for
         self._connected = True
 
     def fork(self, fds: Sequence[int]) -> Copy:
@@ -42,7 +59,8 @@ class Template:
         deadline = now() + FORK_TIMEOUT
         while self._newest is None and now() < deadline and self.receive(POLL_INTERVAL):
             pass
-        copy, self._newest = self._newest, None
+        copy = self._newest
+        self._newest = None
         if copy is None:
             self.process.kill()
             raise ChildProcessError(f"the template process {self.process.pid} did not fork")
@@ -54,19 +72,21 @@ class Template:
         """Process the template's messages, and report whether it is still running."""
         messages = self._channel.receive(timeout) if self._connected else None
         self._connected = messages is not None
-        for kind, *values in messages or ():
-            if kind == "forked":
-                self._newest = self._copies[values[0]] = Copy(self, values[0])
-            elif kind == "failed":
-                self._newest = values[0]
-            else:
-                self._copies.pop(values[0]).returncode = values[1]
+        for message in messages or ():
+            match message:
+                case _Forked(pid):
+                    self._copies[pid] = Copy(self, pid)
+                    self._newest = self._copies[pid]
+                case _ForkFailed(error):
+                    self._newest = error
+                case _Exited(pid, status):
+                    self._copies.pop(pid).returncode = status
         return self._connected
 
     def close(self, timeout: float) -> None:
         """Let the template exit. Remaining copies count as killed, because nothing can report their status."""
         self._connected = False
-        self._channel.socket.close()
+        self._channel.close()
         with suppress(subprocess.TimeoutExpired):
             self.process.wait(timeout)
         self.process.kill()
@@ -80,7 +100,8 @@ class Copy:
     """A forked process, with the part of `Popen` that the pool uses."""
 
     def __init__(self, template: Template, pid: int) -> None:
-        self._template, self.pid = template, pid
+        self._template = template
+        self.pid = pid
         self.returncode: int | None = None
 
     def poll(self) -> int | None:
@@ -100,12 +121,9 @@ def serve(channel: Channel) -> list[int]:
     gc.freeze()  # collections in a copy would touch, and so duplicate, all memory
     copies: set[int] = set()
     with StopSignals():  # a service manager may signal every process
-        channel.send(("template",))
+        channel.send(BecameTemplate())
         while True:
-            for pid in list(copies):
-                if (ended := os.waitpid(pid, os.WNOHANG))[0]:
-                    copies.remove(pid)
-                    channel.send(("exited", pid, os.waitstatus_to_exitcode(ended[1])))
+            _report_exits(copies, channel)
             if not channel.readable(POLL_INTERVAL):
                 continue
             try:
@@ -118,11 +136,20 @@ def serve(channel: Channel) -> list[int]:
                 if (pid := _fork()) == 0:
                     return fds
                 copies.add(pid)
-                channel.send(("forked", pid))
+                channel.send(_Forked(pid))
             except OSError as e:  # too little memory, or too many processes
-                channel.send(("failed", e))
+                channel.send(_ForkFailed(e))
             for fd in fds:
                 os.close(fd)
+
+
+def _report_exits(copies: set[int], channel: Channel) -> None:
+    """Remove the copies that have ended, and tell the supervisor."""
+    for pid in list(copies):
+        ended, status = os.waitpid(pid, os.WNOHANG)
+        if ended:
+            copies.remove(pid)
+            channel.send(_Exited(pid, os.waitstatus_to_exitcode(status)))
 
 
 def _fork() -> int:

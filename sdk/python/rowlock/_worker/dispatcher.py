@@ -5,10 +5,9 @@ and an `Executor`, which runs handlers in this process or in child processes. Bo
 `on_*` methods on one thread, the loop, so the dispatcher needs no locks. `Dispatcher._step` is one pass of
 that loop.
 
-A lease is the right to run one attempt of a task, and is identified by a token. It is in one of these states:
+A lease is in one of these states:
 
-- Queued: it waits for a slot, one of the places for a running handler. When handlers are quick, the worker
-  prefetches more tasks than it has slots. `Pace` decides how many, and how long each may wait (its patience).
+- Queued: it waits in the `Backlog` for a slot, one of the places for a running handler.
 - Blocked: it waits for an earlier attempt of its task to end, or for a process of its own.
 - Running: the executor has it. A timeout, cancellation, lost lease or shutdown asks the handler to stop.
 - Stuck: its handler has not stopped in time. The attempt is over and its slot is free, but it still runs.
@@ -22,20 +21,20 @@ from __future__ import annotations
 import logging
 import math
 import threading
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Callable
-from dataclasses import dataclass
-from itertools import islice
-from typing import Protocol
 
 from rowlock import _kind_warnings, errors
 from rowlock._failures import is_unacceptable
-from rowlock._heartbeat_process import HeartbeatProcess
 from rowlock._http import Message
-from rowlock._loop import Loop
-from rowlock._pace import Pace
-from rowlock._session import Lease, Session
-from rowlock._step_board import Step
+from rowlock._worker.backlog import Backlog
+from rowlock._worker.executor import Executor, Settings
+from rowlock._worker.heartbeat_process import HeartbeatProcess
+from rowlock._worker.heartbeats import Surroundings
+from rowlock._worker.lease import Cause, Ended, Holder, Lease, Start, name_tasks
+from rowlock._worker.loop import Loop
+from rowlock._worker.pace import Pace
+from rowlock._worker.session import Session
 from rowlock.client import Client
 from rowlock.running import now
 
@@ -59,105 +58,22 @@ MIN_PATIENCE = 0.5
 # of the default session TTL: a false alarm only releases tasks, but a missed one runs them twice.
 STALL = 3.0
 
-# The least time between two reviews, which look for prefetched tasks that have waited too long. A task's
-# patience can approach 0 without running out, and the loop would then spin.
-MIN_REVIEW = 0.002
-
 # The delay of a task whose earlier attempt still runs here. If it were released, it would come straight back.
 SNOOZE = 1.0
 
 # The longest time that outcomes wait for a larger batch. They wait only while over half of the prefetched
-# tasks are queued. Those last for about half of `_pace.WINDOW`, which is this long.
+# tasks are queued. Those last for about half of `pace.WINDOW`, which is this long.
 LINGER = 0.01
 
 # Bounds the memory for the IDs of tasks that need a process of their own. A task that is forgotten
 # may share a process again.
 MAX_SUSPECTS = 1000
 
-# Bounds the length of a log line that lists tasks.
-MAX_LOGGED_TASKS = 16
-
 # The message of the crash that is reported for a lease that was given up; see `on_lost_contact`.
 LOST_CONTACT = "the worker lost contact with the servers, and stopped the handler"
 
 # The message of the crash that is reported for a task that allows one death; see `on_killed`.
 KILLED = "the worker killed the handler's process"
-
-
-@dataclass(frozen=True)
-class Settings:
-    """The part of a worker's settings that does not depend on the application's code."""
-
-    info: Message
-    """The description of the worker that opens a session, including its ID and queues."""
-    concurrency: int
-    """How many handlers may run at once."""
-    grace_period: float
-    """How long handlers may continue after a shutdown begins."""
-    stop_timeout: float
-    """How long a handler has to stop after a timeout or a lost lease, before it is stuck."""
-    cleanup_timeout: float
-    """How long a stuck handler has to clean up once it is interrupted."""
-    until_empty: bool
-    """Whether to stop when no lease is held and no task is pending."""
-    max_tasks: int
-    """How many attempts to run before stopping, or 0 for no limit."""
-    prefetch: int | None
-    """How many tasks to lease beyond the slots, or None to let `Pace` decide."""
-    plain_names: list[str]
-    """The unqualified names of the tasks that have a qualified name and no aliases; see `Dispatcher.on_open`."""
-
-
-class Executor(Protocol):
-    """Runs handlers and reports to the dispatcher that it is attached to. Only `running_steps` is called outside the loop."""
-
-    supervised: bool
-    """Whether this process survives a handler that crashes."""
-
-    def attach(self, dispatcher: Dispatcher) -> None:
-        """Set the receiver of outcomes and progress."""
-
-    def announce(self) -> None:
-        """Report that the servers know the worker."""
-
-    def slots(self) -> int:
-        """Return how many tasks can run at once."""
-
-    def room(self) -> int:
-        """Return how many more tasks can start now."""
-
-    def holder(self, token: str) -> Lease | None:
-        """Return the lease whose handler runs under a token. No other lease with that token may start."""
-
-    def running_steps(self) -> list[Step]:
-        """Return the oldest running step of each handler. Safe in any thread."""
-
-    def start(self, lease: Lease) -> bool:
-        """Start the task at the next `flush`, or return False if it cannot start now."""
-
-    def stop(self, lease: Lease) -> None:
-        """Ask the handler to stop, for `lease.cause`."""
-
-    def cancel(self, lease: Lease) -> None:
-        """Tell the handler that a graceful cancellation waits to be delivered."""
-
-    def force(self, lease: Lease) -> None:
-        """Raise an exception in a handler that ignored the request to stop."""
-
-    def abandon(self, lease: Lease, problem: str) -> None:
-        """Log a handler that ignored the request to stop, and raise an exception in it. Its slot becomes free."""
-
-    def report(self, lease: Lease, error: Exception, serious: bool) -> None:
-        """Log a failure that the handler did not raise, through the application's logging."""
-
-    def flush(self) -> None:
-        """Carry out what was requested since the last call."""
-
-    def tick(self, stopping: bool) -> None:
-        """Do periodic work."""
-
-    def terminate(self) -> None:
-        """Kill the handlers that are still running, if possible."""
 
 
 class Dispatcher:
@@ -167,7 +83,7 @@ class Dispatcher:
     `helper` is a process that sends heartbeats while this one cannot, and reports its death.
 
     Invariants:
-    - A lease is in at most one of `_queued`, `_blocked` and `_running`. One that finishes while it
+    - A lease is in at most one of `_backlog`, `_blocked` and `_running`. One that finishes while it
       waits stays in place, and `_try_start` drops it.
     - No attempt starts while `_running` has another attempt of its task.
     - A lease gets at most one outcome, because all outcomes pass through `_send`.
@@ -192,16 +108,23 @@ class Dispatcher:
         self._sessions: list[Session] = []  # the last one leases tasks
         self._search: threading.Thread | None = None  # see `on_open`
 
+        executor.attach(self)
+
+        # A crash counts against the tasks that are reported as started. If no second process would survive
+        # to report them, all tasks are reported when they are leased. A prefetched task could then be
+        # blamed for a crash without having run, so such a worker does not prefetch.
+        has_second_process = executor.supervised or helper is not None
+        self._pace = Pace(executor.slots(), fixed=settings.prefetch if has_second_process else 0)
+
         # The leases, from their arrival until their outcomes are passed to their sessions.
-        self._queued: deque[Lease] = deque()  # waiting for a slot, oldest first
+        self._backlog = Backlog(self._pace)
         self._blocked: list[Lease] = []  # waiting for an earlier attempt to end, or for a process of their own
         self._running: dict[str, Lease] = {}  # by task ID, including stuck handlers
-        self._outcomes: defaultdict[Session, list[tuple[Lease, Message]]] = defaultdict(list)
+        self._outcomes: defaultdict[Holder, list[Ended]] = defaultdict(list)
 
         self._suspects: dict[str, None] = {}  # IDs of tasks that need a process of their own, oldest first
         self._started = 0  # the attempts that count toward `max_tasks`
 
-        self._review_at = math.inf  # when a prefetched task may be overdue
         self._ticked_at = now()
         self._stalled_at = 0.0  # when the loop last resumed after being blocked for over STALL
         self._updated_at = 0.0  # when the sessions last received outcomes
@@ -211,14 +134,6 @@ class Dispatcher:
         self._error: Exception | None = None
         self.drained = False
         self.reached_max_tasks = False
-
-        executor.attach(self)
-
-        # A crash counts against the tasks that are reported as started. If no second process would survive
-        # to report them, all tasks are reported when they are leased. A prefetched task could then be
-        # blamed for a crash without having run, so such a worker does not prefetch.
-        has_second_process = executor.supervised or helper is not None
-        self._pace = Pace(executor.slots(), fixed=settings.prefetch if has_second_process else 0)
 
     def run(self) -> None:
         """Run tasks until the worker stops."""
@@ -243,16 +158,8 @@ class Dispatcher:
     def _open_session(self) -> None:
         """Open the session that leases tasks from now on. Earlier sessions stay listed until they have closed."""
         self._sessions = [s for s in self._sessions if not s.closed]
-        session = Session(
-            self._client,
-            self._settings.info,
-            self._loop,
-            self,
-            until_empty=self._settings.until_empty,
-            supervised=self._executor.supervised,
-            helper=self._helper,
-            read_steps=self._executor.running_steps,
-        )
+        worker = Surroundings(client=self._client, loop=self._loop, listener=self, read_steps=self._executor.running_steps)
+        session = Session(worker, self._settings, supervised=self._executor.supervised, helper=self._helper)
         self._sessions.append(session)
 
     # Shutdown
@@ -278,8 +185,7 @@ class Dispatcher:
 
         active = self._active()
         if active:
-            names = ", ".join(str(lease) for lease in active[:MAX_LOGGED_TASKS])
-            log.warning("handlers did not stop, so other workers will run %s", names)
+            log.warning("handlers did not stop, so other workers will run %s", name_tasks(active))
 
         # Closing the session would be the death of these tasks. The end of their process shows that they never began.
         if self._executor.supervised and any(lease.allows_one_death and not lease.began for lease in active):
@@ -314,27 +220,27 @@ class Dispatcher:
 
     def _busy(self) -> bool:
         """Report whether a stopping worker has anything left to wait for."""
-        if self._queued or self._blocked or self._outcomes:
+        if self._backlog or self._blocked or self._outcomes:
             return True
         for lease in self._running.values():
             is_awaited = not lease.stuck or now() < lease.cleanup_ends
             if is_awaited:
                 return True
-        return any(session.undelivered or session.has_unseen for session in self._sessions)
+        return any(session.is_busy for session in self._sessions)
 
     # The loop
 
     def _step(self) -> None:
         """Handle events and timers, start tasks, and pass outcomes to the sessions."""
         longest_wait = LINGER if self._outcomes else TICK
-        until_review = max(self._review_at - now(), 0.0)
+        until_review = max(self._backlog.review_at - now(), 0.0)
         self._loop.run_once(min(longest_wait, until_review))
 
         time = now()
         if time - self._ticked_at >= TICK:
             self._tick(time)
-        if time >= self._review_at:
-            self._return_overdue(time)
+        if time >= self._backlog.review_at:
+            self._release_overdue(time)
 
         self._dispatch(time)
         if self._helper is not None:
@@ -346,7 +252,7 @@ class Dispatcher:
     def _update_sessions(self, time: float) -> None:
         """Hand over the outcomes and ask for more tasks, unless that can wait for a larger batch."""
         prefetch = self._pace.prefetch()
-        has_enough_tasks = prefetch > 0 and len(self._queued) > prefetch / 2
+        has_enough_tasks = prefetch > 0 and len(self._backlog) > prefetch / 2
         if has_enough_tasks and time - self._updated_at < LINGER:
             return
         self._updated_at = time
@@ -380,7 +286,7 @@ class Dispatcher:
         if limit:
             remaining = limit - self._started - len(self._blocked)
             room = min(room, remaining)
-        return room - len(self._queued)
+        return room - len(self._backlog)
 
     def _tick(self, time: float) -> None:
         """Detect stalls, timeouts and stuck handlers."""
@@ -398,31 +304,11 @@ class Dispatcher:
 
     # Starting tasks
 
-    def _return_overdue(self, time: float) -> None:
-        """Release the prefetched tasks that have waited too long, so that other workers can run them.
-
-        The tasks behind a released one would overtake it, so they are released too, provided that the servers
-        can restore their places in the queue (`Lease.can_undo`).
-        """
-        self._review_at = math.inf
-        returned = False
-        free_slots = self._executor.room()  # the first tasks are about to take them
-        for position in range(len(self._queued)):
-            lease = self._queued.popleft()
-            is_overdue = position >= free_slots and self._pace.patience(lease, time) <= 0
-            would_overtake = returned and lease.can_undo
-            if is_overdue or would_overtake:
-                returned = True
-                self._pace.reset()
-                self._release(lease)
-            else:
-                self._enqueue(lease, time)
-
-    def _enqueue(self, lease: Lease, time: float) -> None:
-        """Make a lease wait for a slot, and schedule its review."""
-        self._queued.append(lease)
-        wait = max(self._pace.patience(lease, time), MIN_REVIEW)
-        self._review_at = min(self._review_at, time + wait)
+    def _release_overdue(self, time: float) -> None:
+        """Release the prefetched tasks that have waited too long, so that other workers can run them."""
+        for lease in self._backlog.take_overdue(time, free_slots=self._executor.room()):
+            self._pace.reset()
+            self._release(lease)
 
     def _dispatch(self, time: float) -> None:
         """Fill the free slots, with blocked tasks first. A stopping worker releases all that wait."""
@@ -432,19 +318,19 @@ class Dispatcher:
             self._try_start(lease, time)
 
         room = self._executor.room()
-        while self._queued and (room > 0 or self._stopping):
-            if self._queued[0].awaits_confirmation and not self._stopping:
+        while self._backlog and (room > 0 or self._stopping):
+            if self._backlog.first.awaits_confirmation and not self._stopping:
                 self._request_starts(room)
                 return
-            lease = self._queued.popleft()
+            lease = self._backlog.take_first()
             started = self._try_start(lease, time)
             if started:
                 room -= 1
 
     def _request_starts(self, room: int) -> None:
         """Ask the servers to store the starts of the next tasks that allow one death. The tasks keep their places meanwhile."""
-        for lease in islice(self._queued, room):
-            if lease.awaits_confirmation and not lease.started:
+        for lease in self._backlog.peek(room):
+            if lease.awaits_confirmation and lease.start is Start.UNREPORTED:
                 lease.session.request_start(lease)
 
     def _try_start(self, lease: Lease, time: float) -> bool:
@@ -463,7 +349,7 @@ class Dispatcher:
 
         # A lease from before a stall may have expired, and its task may be running elsewhere.
         may_be_lost = lease.requested_at < self._stalled_at
-        is_late_restart = lease.dispatched and _is_late(lease, time)
+        is_late_restart = lease.dispatched and lease.is_late(time)
         if lease.reissued or may_be_lost or is_late_restart or self._stopping:
             self._release(lease)
             return False
@@ -490,7 +376,7 @@ class Dispatcher:
         # A supervisor can kill the handler. Without one, it gets as long as in a shutdown.
         give_up_at = earlier.stuck_at + self._settings.grace_period + STOP_WAIT
         if self._executor.supervised or time <= give_up_at:
-            if _is_late(lease, time):
+            if lease.is_late(time):
                 self._snooze(lease, "an earlier attempt is still running on its worker")
             else:
                 self._blocked.append(lease)
@@ -503,7 +389,7 @@ class Dispatcher:
 
     def _wait_for_process(self, lease: Lease, time: float) -> None:
         """Block a lease, or release a late one. A snooze would put its task behind the queue's backlog."""
-        if _is_late(lease, time):
+        if lease.is_late(time):
             self._release(lease)
         else:
             self._blocked.append(lease)
@@ -547,7 +433,7 @@ class Dispatcher:
             return
         self._outcomes[lease.session].append((lease, outcome))
 
-    def _request_stop(self, lease: Lease, cause: str) -> None:
+    def _request_stop(self, lease: Lease, cause: Cause) -> None:
         """Ask a handler to stop. The first cause stays, but a later one can shorten the handler's time."""
         if not lease.cause:
             lease.cause = cause
@@ -567,7 +453,7 @@ class Dispatcher:
         lease.stuck = True
         lease.cleanup_ends = now() + max(patience, MIN_PATIENCE)
 
-        problem = f"{_describe_cause(lease)} and the handler did not stop"
+        problem = f"{lease.describe_cause()} and the handler did not stop"
         self._executor.abandon(lease, problem)
         self._pace.finish(lease, now())
         self._finish(lease, failed={"message": problem})
@@ -582,8 +468,9 @@ class Dispatcher:
         if "released" in outcome:
             self._note_release(lease, outcome)
         self._send(lease, outcome)
-        if "hold_key" in outcome:
-            self._release_key(lease.key)
+        if "hold_key" in outcome:  # a hold pauses the tasks with that key, but revokes no lease
+            for held in self._backlog.take_key(lease.key):
+                self._release(held)
 
     def _note_release(self, lease: Lease, outcome: Message) -> None:
         """Mark the release of a task that allows one death as unstarted if no child process has begun it, and log a shutdown's."""
@@ -593,20 +480,6 @@ class Dispatcher:
             log.warning("stopping: %s was interrupted, and becomes a dead letter, because it allows only one worker death", lease)
         elif lease.cause == "shutdown":
             log.info("stopping: %s was interrupted, and returns to its queue to run again", lease)
-
-    def _release_key(self, key: tuple[str, str]) -> None:
-        """Release the prefetched tasks of a queue and fair key, which a handler has just put on hold.
-
-        A hold pauses the tasks with that key, but the servers do not revoke the leases that they have already
-        granted.
-        """
-        queued = self._queued
-        self._queued = deque()
-        for lease in queued:
-            if lease.key == key:
-                self._release(lease)
-            else:
-                self._queued.append(lease)
 
     def on_interrupted(self, lease: Lease) -> None:
         """Give a stuck handler that has got an exception time to clean up."""
@@ -623,17 +496,17 @@ class Dispatcher:
         A task that timed out fails. Others that have no outcome yet are released. They include bystanders,
         which were not asked to stop and only shared the process, unless they allow only one death and have begun.
         """
-        stuck = ", ".join([str(lease) for lease in leases if lease.stuck][:MAX_LOGGED_TASKS])
+        stuck = name_tasks([lease for lease in leases if lease.stuck])
         problem = f"{KILLED}, because another task was stuck in it: {stuck}" if stuck else KILLED
 
         has_bystanders = any(not lease.cause for lease in leases)
         for lease in leases:
-            may_recur = lease.stuck or lease.message.get("redelivered")
+            may_recur = lease.stuck or lease.is_redelivered
             if has_bystanders and may_recur:
                 self._suspect(lease)  # so that killing it again does not affect other tasks
 
             if lease.cause == "timeout" and not lease.stuck:
-                error = TimeoutError(_describe_cause(lease))
+                error = TimeoutError(lease.describe_cause())
                 self._executor.report(lease, error, serious=False)
                 self.on_outcome(lease, lease.outcome(failed={"message": str(error)}))
             elif lease.allows_one_death and lease.began and not lease.cause:
@@ -710,21 +583,21 @@ class Dispatcher:
             )
             self._search.start()
 
-    def on_leases(self, session: Session, leases: list[Lease]) -> None:
+    def on_leases(self, session: Holder, leases: list[Lease]) -> None:
         """Queue new leases for the next `_dispatch`."""
-        session.seen += len(leases)
+        session.mark_seen(len(leases))
         time = now()
         handler_time = self._pace.handler_time(time)
         for lease in leases:
             if lease.task_id in self._suspects:
                 lease.isolate = True
             lease.handler_time = handler_time
-            self._enqueue(lease, time)
+            self._backlog.add(lease, time)
 
     def on_confirmed(self, leases: list[Lease]) -> None:
         """Let the next `_dispatch` start tasks whose starts the servers have stored."""
         for lease in leases:
-            lease.confirmed = True
+            lease.start = Start.CONFIRMED
 
     def on_lost_contact(self, lease: Lease) -> None:
         """Give up a task that allows only one worker death, because the servers are unreachable.
@@ -738,7 +611,7 @@ class Dispatcher:
         else:
             self._release(lease)
 
-    def on_revoked(self, lease: Lease, cause: str) -> None:
+    def on_revoked(self, lease: Lease, cause: Cause) -> None:
         """Stop the handler of a lease that the servers have ended, or keep it from starting."""
         if cause == "lease_lost":  # its token may now belong to another lease
             lease.given_up = False
@@ -763,7 +636,7 @@ class Dispatcher:
         elif not lease.cause and not lease.crash and "released" not in outcome:
             log.warning("the outcome of %s was refused: %s", lease, error)
 
-    def on_retired(self, session: Session) -> None:
+    def on_retired(self, session: Holder) -> None:
         """Replace the current session when it can lease no more tasks."""
         if session is self._sessions[-1] and not self._stopping:
             self._open_session()
@@ -783,17 +656,3 @@ class Dispatcher:
         if self._error is None:
             self._error = error
         self._stopping = True
-
-
-def _is_late(lease: Lease, time: float) -> bool:
-    """Report whether a lease has used a tenth of its timeout, which began when the task was leased."""
-    return time - lease.received_at > lease.timeout / 10
-
-
-def _describe_cause(lease: Lease) -> str:
-    """Return why a handler was asked to stop, for an error message."""
-    if lease.cause == "cancelled":
-        return "the task was cancelled"
-    if lease.cause == "lease_lost":
-        return "the lease was lost"
-    return f"the attempt timed out after {lease.timeout:g} s"

@@ -14,11 +14,15 @@ from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 
-from rowlock import _health, _launch, _subprocesses, errors
-from rowlock._dispatcher import Dispatcher, Settings
-from rowlock._loop import Loop
-from rowlock._pool import ProcessPool, StartupError
-from rowlock._signals import StopSignals
+from rowlock import errors
+from rowlock._http import Transport
+from rowlock._supervisor import health, launch, subprocesses
+from rowlock._supervisor.pool import ProcessPool, StartupError
+from rowlock._worker.dispatcher import Dispatcher
+from rowlock._worker.executor import Settings
+from rowlock._worker.loop import Loop
+from rowlock._worker.signals import StopSignals
+from rowlock.client import Client
 
 log = logging.getLogger("rowlock")
 
@@ -32,7 +36,7 @@ class UnsupervisableError(Exception):
 
 def run(options: argparse.Namespace, arguments: Sequence[str] | None = None) -> int:
     """Run the worker until it stops, and return the exit status. With `arguments`, run those in plain subprocesses instead."""
-    run_once = partial(_run_pool, options) if arguments is None else partial(_subprocesses.run, arguments, options)
+    run_once = partial(_run_pool, options) if arguments is None else partial(subprocesses.run, arguments, options)
     with StopSignals() as signals:
         if options.reload:
             _run_with_reload(run_once, signals)
@@ -43,20 +47,18 @@ def run(options: argparse.Namespace, arguments: Sequence[str] | None = None) -> 
 def _run_pool(options: argparse.Namespace, stop_requests: Callable[[], int]) -> int:
     drained = False
     with closing(Loop()) as loop, ExitStack() as stack:
-        pool = ProcessPool(
-            loop, options.processes, options.max_tasks_per_child, options.child_command, options, options.fork, options.max_isolated
-        )
-        stack.enter_context(_health.serving(options.health_addr, pool.problem, pool.is_announced))
+        pool = ProcessPool(loop, options)
+        stack.enter_context(health.serving(options.health_addr, pool.problem, pool.is_announced))
         try:
-            if (hello := pool.open(stop_requests)) is None:
+            if (ready := pool.open(stop_requests)) is None:
                 return 0
-            if hello.config is None:
+            if ready.config is None:
                 raise UnsupervisableError("they cannot use a Client with a custom caller")
-            _launch.require_hooks(options.required_hooks, hello.hooks)
+            launch.require_hooks(options.required_hooks, ready.hooks)
             options.required_hooks.clear()  # after a reload, the application may have other hooks
-            settings = _scaled(hello.settings, options.processes)
-            pool.quota = hello.settings.max_tasks or math.inf
-            with hello.client() as client:
+            settings = _scaled(ready.settings, options.processes)
+            pool.quota = ready.settings.max_tasks or math.inf
+            with Client(caller=Transport(ready.config, attempt_timeout=ready.attempt_timeout)) as client:
                 dispatcher = Dispatcher(client, settings, loop, pool, stop_requests)
                 dispatcher.run()
             drained = dispatcher.drained

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from rowlock._dispatcher import Settings
+from rowlock._worker.executor import Settings
 from rowlock.client import Client
 from rowlock.outcome import Middleware
 from rowlock.running import RunningTask
@@ -20,7 +20,7 @@ OnFailure = Callable[[RunningTask, BaseException], None]
 """Gets the errors of attempts, and of steps that will be retried, before the servers do."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class Application:
     """The part of a worker's settings that is the application's code."""
 
@@ -36,7 +36,7 @@ class Application:
     concurrency: int = 0
 
 
-@dataclass
+@dataclass(kw_only=True)
 class Hosting:
     """What the worker commands can ask of a `Worker`, and tell it."""
 

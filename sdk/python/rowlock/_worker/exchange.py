@@ -15,7 +15,8 @@ from typing import Any
 
 from rowlock import errors
 from rowlock._failures import is_unacceptable
-from rowlock._http import Lines, Message
+from rowlock._http import Message
+from rowlock._lines import Lines
 from rowlock.client import Client
 
 
