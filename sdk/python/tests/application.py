@@ -11,9 +11,14 @@ from tests.server import Server
 
 
 class Case(unittest.TestCase):
+    level = 0
+    """The highest feature level of the server, or 0 for its latest."""
+
     @classmethod
     def setUpClass(cls):
-        cls.server = Server()
+        cls.server = (
+            Server("--bootstrap-expect", "1", "--max-feature-level", str(cls.level), command="server") if cls.level else Server()
+        )
         cls.addClassCleanup(cls.server.remove)
         cls.client = Client(cls.server.address)
         cls.addClassCleanup(cls.client.close)
@@ -44,3 +49,20 @@ def throw(name: str) -> None:
     if name == "timeout":
         current_task().sleep(60)
     raise errors[name]
+
+
+class InMemory:
+    """Makes the tests of a `Case` use the test double instead of a server. List it first among the bases."""
+
+    @classmethod
+    def setUpClass(cls):
+        pass
+
+    def setUp(self):
+        block = rowlock.testing.memory(allow_failures=True)
+        self.client = block.__enter__().client
+        self.addCleanup(block.__exit__, None, None, None)
+        super().setUp()
+
+    def start(self, *tasks, **settings):
+        """Do nothing, because waiting for a task runs it."""

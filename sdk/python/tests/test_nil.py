@@ -9,6 +9,7 @@ from typing import Any
 import pydantic
 
 from rowlock import Permanent
+from rowlock._values import loads, stored
 from rowlock._values.signature import Signature
 from rowlock.errors import InvalidError
 
@@ -50,6 +51,12 @@ class NilTest(unittest.TestCase):
         ]:
             with self.subTest(hint):
                 self.assertEqual(self.receive(hint, value), want)
+
+    def test_so_is_one_in_a_result_or_a_signal(self) -> None:
+        for decode in (loads, stored.decode):
+            self.assertEqual([decode(b"null", list[int]), decode(b'{"lines":null}', Order)], [[], Order([])])
+            self.assertIsNone(decode(b"null", list[int] | None))
+            self.assertRaises(ValueError, decode, b"null", int)
 
     def test_a_model_may_be_the_whole_payload(self) -> None:
         def handler(order: Order) -> None: ...

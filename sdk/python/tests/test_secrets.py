@@ -40,6 +40,8 @@ class Secrets(CommandTest):
         tasks = {kind: receipt.wait(LONGEST) for kind, receipt in receipts.items()}
 
         self.assertEqual({kind: tasks[kind].errors[-1].message for kind in STORED}, STORED)
+        for kind in ("unexpected", "awaited", "caused", "passed", "mistyped"):
+            self.assertIn(MARKER, tasks[kind].errors[-1].detail)
         for kind in STORED:
             eventually(f"the full error of {kind} in its output", lambda kind=kind: MARKER in client.output(tasks[kind].id))
         self.assertEqual((self.directory / "caught").read_text(), f"KeyError '{MARKER}'\n" * 2)

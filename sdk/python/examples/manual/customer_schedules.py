@@ -1,7 +1,7 @@
 """The functions of an admin page that keeps a schedule for each customer."""
 # No worker: the stored schedules are checked.
 
-from rowlock import ChangedMeanwhileError, default_client, task
+from rowlock import ChangedMeanwhileError, InvalidError, default_client, task
 
 
 # region page
@@ -32,6 +32,8 @@ def save(customer: int, form: dict[str, str]) -> str:
         )
     except ChangedMeanwhileError:
         return "Someone else has changed this schedule. Reload the page."
+    except InvalidError as error:
+        return f"Not saved: {error}"
     return "Saved."
 
 
@@ -48,6 +50,8 @@ if __name__ == "__main__":
     sign_up(42, "bob@example.com")
     opened = show(42)
     edited = opened | {"cron": "0 9 * * fri", "zone": "Europe/Berlin", "to": "eve@example.com"}
+    assert save(42, opened | {"cron": "every friday"}).startswith("Not saved")
+    assert save(42, opened | {"zone": "Europe/Atlantis"}).startswith("Not saved")
     assert save(42, edited) == "Saved."
     assert save(42, opened | {"to": "late@example.com"}).startswith("Someone else")
     assert show(42) | {"etag": opened["etag"]} == edited

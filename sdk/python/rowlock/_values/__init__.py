@@ -18,7 +18,7 @@ from rowlock._values.by_kind import dump_payload, load_payload
 from rowlock._values.encode import DROPPED, dumps, dumps_distinct
 from rowlock._values.fallback import Mismatch, convert
 from rowlock._values.orm import advise
-from rowlock._values.typed import read
+from rowlock._values.typed import read_stored
 
 __all__ = [
     "DROPPED",
@@ -37,7 +37,7 @@ __all__ = [
 
 def loads(data: bytes, into: Any = Any) -> Any:
     """Decode JSON into the given type. Empty data decodes to None."""
-    return read(json.loads(data), into) if data else None
+    return read_stored(json.loads(data), into) if data else None
 
 
 def refuse_dropped(what: str, data: bytes) -> None:

@@ -16,7 +16,7 @@ from rowlock._text import LARGE_VALUES
 from rowlock._values import compare, hints, orm
 from rowlock._values.compare import Difference, Effect
 from rowlock._values.encode import dumps
-from rowlock._values.typed import Marks, MarksByName, Trial, best_encoding, read
+from rowlock._values.typed import Marks, MarksByName, Trial, best_encoding, read, read_stored
 from rowlock.errors import Permanent
 
 MAX_VALUE = 1 << 20
@@ -121,7 +121,7 @@ def decode(data: bytes, hint: Any, marks: bytes = b"", raw_bytes: bool = False) 
         if hint is Any or bytes in options:
             return data
         raise
-    return read(parsed, hint, _parse_marks(marks) if marks else ())
+    return read_stored(parsed, hint, _parse_marks(marks) if marks else ())
 
 
 def _parse_marks(data: bytes) -> Marks:

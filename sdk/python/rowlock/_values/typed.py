@@ -37,6 +37,16 @@ def read(value: Any, hint: Any, marks: Marks = ()) -> Any:
         raise
 
 
+def read_stored(value: Any, hint: Any, marks: Marks = ()) -> Any:
+    """Like `read`, for a value that any SDK may have written. It also accepts Go's nil slices and maps."""
+    try:
+        return read(value, hint, marks)
+    except ValueError:
+        if (filled := nulls.as_empty(value, hint)) == value:
+            raise
+    return read(filled, hint, marks)
+
+
 def _type(hint: Any) -> Type:
     if hint is Any:  # the usual case, for which repr would cost more than reading the value
         return _cached_type(Any, "")
