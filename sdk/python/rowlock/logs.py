@@ -9,6 +9,8 @@ from rowlock.running import RunningTask, current
 
 FORMAT = "%(asctime)s %(levelname)s %(task)s%(message)s"
 
+_NO_TASK = RunningTask(attempt=0)  # has the values of the fields outside handlers
+
 
 class TaskFilter(logging.Filter):
     """Adds fields for the running task to each record: `task_id`, `task_kind`, `task_queue`, `task_attempt`, `trace_context`.
@@ -19,14 +21,12 @@ class TaskFilter(logging.Filter):
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Add the fields."""
-        task = current.get()
-        if task is not None or not hasattr(record, "task_id"):  # the worker's own records have them already
-            record.task_id = task.id if task else ""
-            record.task_kind = task.kind if task else ""
-            record.task_queue = task.queue if task else ""
-            record.task_attempt = task.attempt if task else 0
-        record.trace_context = task.trace_context if task else ""
-        record.task = f"{task.id} {task.kind}: " if task else ""
+        running = current.get()
+        task = running or _NO_TASK
+        if running is not None or not hasattr(record, "task_id"):  # the worker's own records have them already
+            vars(record).update(context_of(task))
+        record.trace_context = task.trace_context
+        record.task = f"{task.id} {task.kind}: " if running else ""
         return True
 
 

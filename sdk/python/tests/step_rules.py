@@ -192,7 +192,7 @@ class RunRules:
 
         for threads in (False, True):
             effect.clear()
-            with self.subTest(threads=threads), mock.patch.multiple("rowlock._steps.replay", POLLS=10_000):
+            with self.subTest(threads=threads), mock.patch.multiple("rowlock._steps.order", POLLS=10_000):
                 self.assertEqual((self.result(self.begin(buys, threads)), effect), (None, ["fast"] * 2))
 
     def test_a_cancelled_receive_takes_no_message(self):

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Any
 
 from rowlock import NewTask, NotFoundError, StateError, Worker, task
-from rowlock._steps import replay
+from rowlock._steps import order, replay
 from rowlock.testing import Memory
 from tests.step_rules_handler import DELAYS, ahandle, handle
 
@@ -104,7 +104,7 @@ class RunningClock:
 
 
 if __name__ == "__main__":
-    vars(replay)["time"] = RunningClock()
+    vars(replay)["time"] = vars(order)["time"] = RunningClock()
     job = task(kind="job")(handle) if sys.argv[1] == "sync" else task(kind="job")(ahandle)
     if sys.argv[2]:
         Worker([job], queues=[sys.argv[2]], concurrency=64).run()

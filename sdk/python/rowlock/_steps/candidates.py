@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import enum
 import inspect
 import threading
 import time
@@ -19,25 +20,53 @@ from rowlock._steps import drivers, retries
 from rowlock._steps.drivers import Operation, Pause
 from rowlock._steps.execution import Step
 from rowlock._steps.journal import Journal
-from rowlock._steps.replay import NEVER, gap, stamp
+from rowlock._steps.stamps import NEVER, first_deadline, gap
 from rowlock._steps.timeouts import Abandoned
 from rowlock._steps.waiting import LONGEST_POLL, REFRESH_INTERVAL, rewrite
 
 
+class _State(enum.Enum):
+    """An attempt takes a candidate from IDLE to RUNNING, and then to ENDED, or back if it is abandoned or has a backoff."""
+
+    IDLE = enum.auto()
+    RUNNING = enum.auto()
+    ENDED = enum.auto()
+
+
 class Candidate:
-    """The journal's lock guards its state. Its function runs on `loop`, if that is given."""
+    """A step behind a handle. The journal's lock guards its state. Its function runs on `loop`, if that is given."""
 
     def __init__(
         self, journal: Journal, name: str, step: Step, function: Callable[[], Any], loop: asyncio.AbstractEventLoop | None
     ) -> None:
-        self._journal, self.name, self._step, self._function, self._loop = journal, name, step, function, loop
-        self._context, self._abandoned = contextvars.copy_context(), drivers.new_future()
-        self._task: asyncio.Task[None] | None = None
-        self.running = self.lost = self.given = False
+        self.name = name
+        self._journal = journal
+        self._step = step
+        self._function = function
+        self._loop = loop
+        self._context = contextvars.copy_context()
+
+        self._state = _State.IDLE
+        self._task: asyncio.Task[None] | None = None  # of the latest attempt, which the loop refers to only weakly
+        self._abandoned = drivers.new_future()  # likewise of the latest attempt
         self.wait: Message | None = None
         """The entry that precedes the next attempt."""
         self.error: BaseException | None = None
-        self.has_result = False
+
+        self.lost = False
+        """Another handle has won its race, so it has no result."""
+        self.given = False
+        """The handler has its result, so a later race cannot make it lose."""
+
+    @property
+    def running(self) -> bool:
+        """Whether an attempt is in progress."""
+        return self._state is _State.RUNNING
+
+    @property
+    def has_result(self) -> bool:
+        """Whether it has a value or a final error."""
+        return self._state is _State.ENDED
 
     @property
     def backoff(self) -> Message | None:
@@ -61,17 +90,24 @@ class Candidate:
 
     def start_if_due(self) -> None:
         """Start the next attempt, unless it has to wait."""
-        if self.running or self.has_result:
+        if self._state is not _State.IDLE:
             return
         if self.wait is None:
             self._journal.release("step", self.name)
-        elif not (backoff := self.backoff) or backoff["number"] != self.wait["number"] or backoff["state"] == "pending":
+        elif not self._has_slept(self.wait):
             return
-        self.running, self.wait, self._abandoned = True, None, drivers.new_future()
+
+        self._state = _State.RUNNING
+        self.wait = None
+        self._abandoned = drivers.new_future()
         if self._loop:
             self._loop.call_soon_threadsafe(self._create_task, context=self._context.copy())
         else:
             threading.Thread(target=self._context.copy().run, args=[self._attempt], name="rowlock-candidate", daemon=True).start()
+
+    def _has_slept(self, wait: Message) -> bool:
+        backoff = self.backoff
+        return backoff is not None and backoff["number"] == wait["number"] and backoff["state"] != "pending"
 
     def abandon(self) -> None:
         """Stop the running attempt, without recording it."""
@@ -91,7 +127,9 @@ class Candidate:
 
     @contextmanager
     def _ending(self) -> Iterator[None]:
-        journal, error = self._journal, None
+        """Surround an attempt, and keep its exception."""
+        journal = self._journal
+        error = None
         try:
             yield
         except BaseException as e:
@@ -99,8 +137,10 @@ class Candidate:
         journal.waits.stop_expecting()
         with journal.lock:
             if self.wait is None and not isinstance(error, Abandoned):
-                self.has_result, self.error = True, error
-            self.running = False
+                self.error = error
+                self._state = _State.ENDED
+            else:
+                self._state = _State.IDLE
             journal.progressed.wake()
 
     def _call(self) -> Any:
@@ -119,7 +159,12 @@ class Candidate:
             raise Abandoned
         task: Any = asyncio.current_task()
         inside = True
-        self._abandoned.add_done_callback(lambda _: task.get_loop().call_soon_threadsafe(lambda: inside and task.cancel()))
+
+        def cancel_if_inside() -> None:
+            if inside:  # afterward, the task writes to the journal
+                task.cancel()
+
+        self._abandoned.add_done_callback(lambda _: task.get_loop().call_soon_threadsafe(cancel_if_inside))
         try:
             value = self._function()
             return await value if inspect.isawaitable(value) else value
@@ -137,7 +182,7 @@ def drive(
     `race` names the servers' race of the other handles, and `deadline` is the first of their deadlines.
     """
     journal.order.release()  # after a wait, the results of the steps would be held back for the caller
-    polled = time.monotonic()
+    polled_at = time.monotonic()
     while True:
         with journal.lock:
             journal.check_open()
@@ -152,15 +197,21 @@ def drive(
             if not any(step.running for step in steps):
                 return waits
             changed = journal.progressed.future()
-        pending = [e for e in waits if e["state"] == "pending"]
-        due = min([deadline, *(stamp(e, "deadline") or NEVER for e in pending)])
-        seconds = LONGEST_POLL if due == NEVER else gap(journal.store.now(), due)
-        elapsed = time.monotonic() - polled
-        if (seconds := min(max(seconds, REFRESH_INTERVAL - elapsed), LONGEST_POLL - elapsed)) > 0:
+
+        pending = [entry for entry in waits if entry["state"] == "pending"]
+        seconds = _until_poll(journal, min(deadline, first_deadline(pending)), polled_at)
+        if seconds > 0:
             yield Pause(changed, seconds)
         else:
-            yield from journal.write([rewrite(e) for e in pending])
-            polled = time.monotonic()
+            yield from journal.write([rewrite(entry) for entry in pending])
+            polled_at = time.monotonic()
+
+
+def _until_poll(journal: Journal, deadline: str, polled_at: float) -> float:
+    """Return the seconds until the entries are read again: at a deadline, within the bounds on the interval."""
+    until_deadline = LONGEST_POLL if deadline == NEVER else gap(journal.store.now(), deadline)
+    elapsed = time.monotonic() - polled_at
+    return min(max(until_deadline, REFRESH_INTERVAL - elapsed), LONGEST_POLL - elapsed)
 
 
 def abandon(journal: Journal, steps: Sequence[Candidate]) -> Operation[None]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from rowlock import errors
 from rowlock._steps.drivers import Operation
 from rowlock._steps.journal import MAX_NAME, Journal
-from rowlock._steps.replay import PATCH
+from rowlock._steps.order import PATCH
 from rowlock._values.stored import Encoded
 
 MAX_PATCH_NAME = MAX_NAME - len(PATCH)

@@ -15,7 +15,8 @@ from rowlock._http import Message
 from rowlock._steps import stacks
 from rowlock._steps.drivers import Event, Operation, Pause, caller
 from rowlock._steps.failures import Failures
-from rowlock._steps.replay import NEVER, POLL, Order, gap, stamp
+from rowlock._steps.order import POLL, Order
+from rowlock._steps.stamps import NEVER, deadline_of, gap
 from rowlock._steps.state import JournalState
 
 LINGER = 5.0  # seconds without an operation after which a branch that is still running counts as background activity
@@ -29,40 +30,57 @@ def rewrite(entry: Message) -> Message:
 
 
 class _Wait(Event):
+    """A branch that waits for all of some entries, or for the first. `candidates` are those of a race among them."""
+
     def __init__(self, entries: Sequence[Message], first: bool, candidates: Sequence[Message]) -> None:
-        self.entries, self.first, self.caller = entries, first, caller()
-        self.watched = [e for e in (*entries, *candidates) if e["state"] == "pending"]
-        self.deadline = (min if first else max)((stamp(e, "deadline") or NEVER for e in self.watched), default=NEVER)
-        self.due = False
-        self.polling = False  # see `Waits._start_poll`
-        self.late = False  # a signal that this poll finds suspends the task
+        self.entries = entries
+        self.first = first
+        self.caller = caller()
+        self.watched = [entry for entry in (*entries, *candidates) if entry["state"] == "pending"]
+        deadlines = [deadline_of(entry) for entry in self.watched] or [NEVER]
+        self.deadline = min(deadlines) if first else max(deadlines)
         self.withdrawn = entries[0]["state"] == "cancelled"
         self.in_shield = False  # a `shield` block has been open since the wait began
+
+        # Why the branch is woken to read its entries again. Otherwise, it only waits.
+        self.due = False  # its deadline has passed
+        self.polling = False  # see `Waits._start_poll`
+        self.late = False  # a signal that this poll finds suspends the task
 
 
 class Waits:
     """The waits of one attempt. The oldest decides for all. The journal's lock guards it."""
 
     def __init__(self, journal: JournalState, order: Order, failures: Failures) -> None:
-        self._journal, self._order, self._failures = journal, order, failures
-        self.all: OrderedDict[_Wait, None] = OrderedDict()
-        self.arrived = Event()
-        self._timers: list[tuple[str, int, _Wait]] = []  # a heap
+        self._journal = journal
+        self._order = order
+        self._failures = failures
+        self.all: OrderedDict[_Wait, None] = OrderedDict()  # oldest first
+
         self._expected: set[object] = set()  # the asyncio tasks and threads that are writing the entry of a wait
-        self._sequence = itertools.count()
-        self._refresh_at = self._patient_until = 0.0
+        self.arrived = Event()  # one of them has finished
+
+        self._timers: list[tuple[str, int, _Wait]] = []  # a heap by deadline
+        self._sequence = itertools.count()  # decides its ties
+        self._refresh_at = 0.0  # the earliest time at which `_decide` looks at it again
+
         self._poll_at = 0.0
         self._continues_until: float | None = None  # see `_poll_if_due`
-        self._changes, self._quiet = -1, False
+
+        self._changes = -1  # `JournalState.changes` at the last decision
+        self._patient_until = 0.0  # until when running branches delay the suspension
+        self._quiet = False  # no branch has run since the last decision
 
     def wait(self, entries: Sequence[Message], first: bool = False, candidates: Sequence[Message] = ()) -> Operation[None]:
         """Raise `Suspended` once no branch can make progress. Return if a signal or a deadline ends the wait first.
 
         A wait for a withdrawn receive returns instead, because the handler has not cancelled the receive again.
         """
-        journal, me = self._journal, _Wait(entries, first, candidates)
+        journal = self._journal
+        me = _Wait(entries, first, candidates)
         with journal.lock:
-            self.all[me], me.in_shield = None, journal.shields > 0
+            self.all[me] = None
+            me.in_shield = journal.shields > 0
             self.stop_expecting()
             self._arm(me)
         try:
@@ -151,8 +169,10 @@ class Waits:
         """Have the waits with deadlines up to a time read their entries again, and report whether there are any."""
         found = False
         while self._timers and self._timers[0][0] <= until:
-            if (wait := heapq.heappop(self._timers)[2]) in self.all:
-                found = wait.due = True
+            _, _, wait = heapq.heappop(self._timers)
+            if wait in self.all:
+                found = True
+                wait.due = True
                 self._order.expect(wait.caller)
                 wait.wake()
         return found
@@ -166,7 +186,8 @@ class Waits:
             journal.check_open()
             if any(n["number"] == e["number"] and n["state"] != "pending" for e, n in zip(old, new, strict=True)):
                 return True
-            wait.due, self._refresh_at = False, time.monotonic() + REFRESH_INTERVAL
+            wait.due = False
+            self._refresh_at = time.monotonic() + REFRESH_INTERVAL
             self._order.release()
             self._arm(wait)
         return False
@@ -226,34 +247,56 @@ class Waits:
 
     def _decide(self) -> float:
         """Raise `Suspended`, or return the seconds until the next decision."""
-        journal, now = self._journal, time.monotonic()
+        journal = self._journal
+        now = time.monotonic()
         if self._changes != journal.changes:
-            self._changes, self._quiet = journal.changes, False
+            self._changes = journal.changes
+            self._quiet = False
             self._patient_until = now + min(LINGER, journal.time_left() / 3)
             self._poll_at = now + LONGEST_POLL
+
         if journal.active or (now < self._patient_until and journal.branches.running()):
             self._quiet = False
-            if now >= self._refresh_at:
-                self.refresh(journal.store.now())
-            if not journal.active:
-                self._poll_if_due(now)
-            seconds = max(gap(journal.store.now(), self._timers[0][0]), self._refresh_at - now) if self._timers else LINGER
-            return min(seconds, LINGER if journal.active else POLL)
+            return self._delay(now)
         if not self._quiet:
             self._quiet = True
             return journal.branches.settling_time()
+
         self._fail_if_uncaught()
         if withdrawn := [wait for wait in self.all if wait.withdrawn]:
             for wait in withdrawn:
                 wait.due = True
                 wait.wake()
             return POLL
-        if thread := journal.branches.root.thread:
-            journal.unwinding = None if journal.branches.root.waiting else stacks.handled_in(thread)
-        # A branch that waits for all of its entries cannot continue before any one of them is ready.
-        first = len(self.all) > 1 or next(iter(self.all)).first
-        journal.suspend([e for w in self.all for e in (w.entries[-1:] if first and not w.first else w.entries)], first)
+        self._suspend()
         raise errors.Suspended
+
+    def _delay(self, now: float) -> float:
+        """End the waits that can end while other branches run, and return the seconds until the next decision."""
+        journal = self._journal
+        if now >= self._refresh_at:
+            self.refresh(journal.store.now())
+        if not journal.active:
+            self._poll_if_due(now)
+
+        longest = LINGER if journal.active else POLL  # an operation wakes this wait at its end, but other code does not
+        if not self._timers:
+            return min(LINGER, longest)
+        next_deadline, _, _ = self._timers[0]
+        return min(max(gap(journal.store.now(), next_deadline), self._refresh_at - now), longest)
+
+    def _suspend(self) -> None:
+        journal = self._journal
+        root = journal.branches.root
+        if root.thread:
+            journal.unwinding = None if root.waiting else stacks.handled_in(root.thread)
+
+        resumes_at_first = len(self.all) > 1 or next(iter(self.all)).first
+        awaited: list[Message] = []
+        for wait in self.all:
+            # A branch that waits for all of its entries cannot continue before any one of them is ready.
+            awaited += wait.entries[-1:] if resumes_at_first and not wait.first else wait.entries
+        journal.suspend(awaited, resumes_at_first)
 
     def _fail_if_uncaught(self) -> None:
         """Retry a branch that has failed, because a wait may depend on it. If no retry can, the handler gets the error later."""

@@ -23,15 +23,29 @@ from rowlock.running import RunningTask
 
 log = logging.getLogger("rowlock.worker")
 
-INTERVAL, RETRY_INTERVAL, TIMEOUT = 0.1, 0.5, 5.0  # seconds after a request, after a failed one, and for one
+# Times are in seconds.
+INTERVAL = 0.1  # after a request
+RETRY_INTERVAL = 0.5  # after one that has failed
+TIMEOUT = 5.0  # for one
+CLOSE_TIMEOUT = 2.0
+
+# Sizes are in bytes.
 CHUNK = 64 << 10
-MAX_RUN, MAX_TOTAL = 1 << 20, 32 << 20  # bytes that are kept of one run, and of all
-MAX_WRITES, MAX_CHUNKS, MAX_BATCH = 500, 1000, 256 << 10  # per request
+MAX_RUN = 1 << 20  # that are kept of one run
+MAX_TOTAL = 32 << 20  # that are kept of all runs
+
+# The limits of one request.
+MAX_WRITES = 500
+MAX_CHUNKS = 1000
+MAX_BATCH = 256 << 10
 
 
 @dataclass(eq=False, slots=True)
 class Run:
-    """The text of one run. The sender's lock guards it."""
+    """The text of one run. The sender's lock guards it.
+
+    Invariant: its text is `chunks` followed by `uncut`. A chunk never changes, because the leader counts them.
+    """
 
     sender: StreamSender
     task: RunningTask
@@ -55,6 +69,13 @@ class Run:
     def end(self) -> None:
         self.sender.drop(self)
 
+    def unsent(self) -> list[bytes]:
+        """Cut the new text into chunks, and return those that the leader lacks."""
+        while end := _text.character_boundary(self.uncut, CHUNK):
+            self.chunks.append(bytes(self.uncut[:end]))
+            del self.uncut[:end]
+        return self.chunks[self.stored :]
+
 
 class StreamSender:
     """Sends the runs of a process from a background thread, one request at a time. Writing never blocks or fails."""
@@ -62,9 +83,11 @@ class StreamSender:
     def __init__(self, client: Client) -> None:
         self._client = client
         self._process = os.getpid()  # a forked process has no sender, and the lock may be taken
-        self._lock = threading.Lock()
+
+        self._lock = threading.Lock()  # guards the runs, and the two fields below
         self._due: dict[Run, None] = {}  # the runs with text that the leader lacks, in the order of their turns
-        self._size = 0
+        self._size = 0  # of all runs that have not ended
+
         self._wake = threading.Event()
         self._lines = Lines("the worker has stopped")
         self._thread = threading.Thread(target=self._send_forever, name="rowlock-streams", daemon=True)
@@ -84,7 +107,8 @@ class StreamSender:
             if run.closed:
                 return
             end = _text.character_boundary(data, min(MAX_RUN - run.size, MAX_TOTAL - self._size))
-            run.closed, run.number = end < len(data), run.number or next(run.numbers)
+            run.closed = end < len(data)
+            run.number = run.number or next(run.numbers)
             run.uncut += data[:end]
             run.size += end
             self._size += end
@@ -98,36 +122,40 @@ class StreamSender:
         with self._lock:
             self._due.pop(run, None)
             self._size -= run.size
-            run.closed, run.size, run.chunks, run.uncut = True, 0, [], bytearray()
+            run.closed = True
+            run.size = 0
+            run.chunks = []
+            run.uncut = bytearray()
 
     def close(self) -> None:
         """Stop sending."""
         self._lines.hang_up()
         self._wake.set()
-        self._thread.join(2.0)
+        self._thread.join(CLOSE_TIMEOUT)
 
     def _send_forever(self) -> None:
         while not self._lines.closed.is_set():
             self._wake.wait()
             self._wake.clear()
             while batch := self._next_batch():
-                if self._lines.closed.wait(self._send(batch)):
+                pause = self._send(batch)
+                if self._lines.closed.wait(pause):
                     return
 
     def _next_batch(self) -> dict[Run, list[bytes]]:
         """Return the chunks for one request, from the runs whose turn it is."""
         batch: dict[Run, list[bytes]] = {}
-        count = size = 0
+        count = 0
+        size = 0
         with self._lock:
             while self._due and len(batch) < MAX_WRITES and count < MAX_CHUNKS and size < MAX_BATCH:
-                del self._due[run := next(iter(self._due))]
-                while end := _text.character_boundary(run.uncut, CHUNK):
-                    run.chunks.append(bytes(run.uncut[:end]))
-                    del run.uncut[:end]
-                for chunk in run.chunks[run.stored : run.stored + MAX_CHUNKS - count]:
+                run = next(iter(self._due))
+                del self._due[run]
+                for chunk in run.unsent():
                     batch.setdefault(run, []).append(chunk)
-                    count, size = count + 1, size + len(chunk)
-                    if size >= MAX_BATCH:
+                    count += 1
+                    size += len(chunk)
+                    if count == MAX_CHUNKS or size >= MAX_BATCH:
                         break
         return batch
 
@@ -152,11 +180,17 @@ class StreamSender:
         return INTERVAL
 
     def _message(self, run: Run, chunks: list[bytes]) -> Message:
-        task, encode = run.task, self._client.codec.encode
+        task = run.task
+        encoded = [self._client.codec.encode(f"output:{task.id}", chunk) for chunk in chunks]
         return {
-            "task_id": task.id, "token": str(task.token), "step": run.step, "iteration": run.iteration, "run": run.number,
-            "after": run.stored, "chunks": [b64encode(encode(f"output:{task.id}", chunk)).decode() for chunk in chunks],
-        }  # fmt: skip
+            "task_id": task.id,
+            "token": str(task.token),
+            "step": run.step,
+            "iteration": run.iteration,
+            "run": run.number,
+            "after": run.stored,
+            "chunks": [b64encode(chunk).decode() for chunk in encoded],
+        }
 
     def _continue(self, run: Run, stored: int) -> None:
         """Note how many chunks the leader has, which after a leader change is fewer than before."""
