@@ -54,7 +54,8 @@ def parse_address(text: str, scheme: str) -> Endpoint:
     text = text.strip()
     try:
         url = urlsplit(text if "://" in text else f"{scheme}://{_bracketed(text)}")
-        host, port = url.hostname or "", url.port
+        host = url.hostname or ""
+        port = url.port
         host.encode("idna")
     except ValueError as e:
         raise InvalidError(f"invalid address {text!r}: {e}") from None
@@ -179,7 +180,8 @@ def resolve(
     """Fill in missing arguments from ROWLOCK_ADDR and the other variables."""
     tls_ca = getenv("ROWLOCK_TLS_CA", "") if tls_ca is None else tls_ca
     if tls_cert is None and tls_key is None:
-        tls_cert, tls_key = getenv("ROWLOCK_TLS_CERT", ""), getenv("ROWLOCK_TLS_KEY", "")
+        tls_cert = getenv("ROWLOCK_TLS_CERT", "")
+        tls_key = getenv("ROWLOCK_TLS_KEY", "")
     if token is None and token_file is None:
         token_file = getenv("ROWLOCK_TOKEN_FILE", "")
         if not token_file:
@@ -193,7 +195,8 @@ def resolve(
 
         tls_ca = tls_ca or found("ca.crt")
         if not tls_cert and not tls_key:
-            tls_cert, tls_key = found("tls.crt"), found("tls.key")
+            tls_cert = found("tls.crt")
+            tls_key = found("tls.key")
         if not token and not token_file:
             token_file = found("token")
     if bool(tls_cert) != bool(tls_key):

@@ -58,11 +58,15 @@ def running(flags: Sequence[str]) -> Iterator[tuple[str, str]]:
         *flags,
     ]
     keeper = subprocess.Popen(
-        ["/bin/sh", "-c", _KEEPER, "sh", *command], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        ["/bin/sh", "-c", _KEEPER, "sh", *command],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
         env={"PATH": os.environ.get("PATH", "") + os.pathsep + os.defpath, "TMPDIR": os.environ.get("TMPDIR", "")},
         start_new_session=True,  # Ctrl-C, as in a debugger, is not meant for the server
-    )  # fmt: skip
-    stdin, log = keeper.stdin, keeper.stdout
+    )
+    stdin = keeper.stdin
+    log = keeper.stdout
     assert stdin is not None
     assert log is not None
     os.register_at_fork(after_in_child=stdin.close)  # a forked process must not keep the server alive

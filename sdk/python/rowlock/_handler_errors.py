@@ -29,7 +29,8 @@ class HandlerErrors:
         """Note a failure, unless the handler chose it or the end of the test caused it."""
         if task.stopped == "shutdown" or (isinstance(error, (Permanent, RetryAfter)) and not isinstance(error, StepFailed)):
             return
-        key, title = (task.id, type(error)), f"the handler of task {task.id} ({task.kind}) raised {type(error).__name__}"
+        key = (task.id, type(error))
+        title = f"the handler of task {task.id} ({task.kind}) raised {type(error).__name__}"
         with self._lock:
             if self._raises and self._kept is None:
                 self._kept = title, error
@@ -43,7 +44,8 @@ class HandlerErrors:
         """Raise AssertionError for the kept exception. If the test is already `failing`, print it instead."""
         __tracebackhide__ = True
         with self._lock:
-            kept, self._kept = self._kept, None
+            kept = self._kept
+            self._kept = None
         if kept and failing:
             _print(*kept)
         elif kept:

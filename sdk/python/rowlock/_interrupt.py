@@ -53,7 +53,8 @@ class Target:
         self._thread = threading.get_ident()
         self._greenlet: Any = sys.modules["gevent"].getcurrent() if _threads.are_greenlets() else None
         self._lock = threading.Lock()
-        self._open, self._raised = True, False
+        self._open = True
+        self._raised = False
 
     def frame(self) -> FrameType | None:
         """Return its innermost frame."""

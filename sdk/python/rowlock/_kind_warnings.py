@@ -26,7 +26,8 @@ def collision_advice(task: Declared) -> str:
 
 def warn_of_collision(kind: str, old: Any, new: Any, advice: str) -> None:
     """Log that two functions have the same kind, unless one redefines the other, as a reload or a test does."""
-    first, second = path_of(inspect.unwrap(old)), path_of(inspect.unwrap(new))
+    first = path_of(inspect.unwrap(old))
+    second = path_of(inspect.unwrap(new))
     is_local = "<locals>" in first + second and module_of(old) == module_of(new)
     if first != second and not is_local:
         log.warning("%s and %s are both of the kind %r, so either may get the other's tasks: %s", first, second, kind, advice)

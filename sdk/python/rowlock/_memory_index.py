@@ -120,7 +120,8 @@ class Ready:
         return t in self._lane_of and t.state == "pending" and t.first_of_key() is t and self._hold_end(t) == end
 
     def _update_lanes(self) -> None:
-        changed, self._changed = self._changed, set()
+        changed = self._changed
+        self._changed = set()
         for t in in_order(changed):
             if lane := self._lane_of.pop(t, None):
                 del self._lanes[lane][bisect_left(self._lanes[lane], t.number)]

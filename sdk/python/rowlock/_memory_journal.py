@@ -80,7 +80,8 @@ class MemoryJournal:
         self.delivered = 0
         """The number after which the entries follow the delivery of a graceful cancellation."""
         self._open: list[Message] = []  # the entries that `update` may end
-        self._clock, self._cancel_child = clock, cancel_child
+        self._clock = clock
+        self._cancel_child = cancel_child
 
     @property
     def cancel_requested(self) -> bool:
@@ -103,7 +104,9 @@ class MemoryJournal:
 
     def replace(self, entries: dict[tuple[str, str], Message], last: int) -> None:
         """Start again with these entries."""
-        self.entries, self.last, self.awaited = entries, last, []
+        self.entries = entries
+        self.last = last
+        self.awaited = []
         self._open = list(entries.values())
 
     def remove(self, entries: Iterable[Message]) -> None:
@@ -113,7 +116,8 @@ class MemoryJournal:
 
     def end(self, entry: Message, state: str, **fields: object) -> None:
         """End a pending entry. The caller calls `update` afterwards."""
-        event, at = next(self._clock.events), min(self._clock.now, entry.get("due", math.inf))
+        event = next(self._clock.events)
+        at = min(self._clock.now, entry.get("due", math.inf))
         provisional = state in ("failed", "timed_out") and entry["kind"] != "step"
         entry |= {"state": state, "ended": (at, event), "finished_at": min(self._clock.stamp(), entry.get("deadline", "~"))}
         entry |= {"provisional": provisional, **fields}

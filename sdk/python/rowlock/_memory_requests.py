@@ -40,9 +40,14 @@ SCHEDULE = """spec task workflow batch overlap paused dry_run misfire history_ti
 _MONTHS = "january february march april may june july august september october november december".split()
 _DAYS = "sunday monday tuesday wednesday thursday friday saturday".split()
 _CRON_FIELDS: tuple[tuple[int, int, Sequence[str], str], ...] = (
-    (0, 59, (), ""), (0, 59, (), ""), (0, 23, (), ""), (1, 31, (), r"lw?|l-0*([12]?[1-9]|[123]0)|0*([12]?[1-9]|[123]0|31)w"),
-    (1, 12, _MONTHS, ""), (0, 7, _DAYS, r"[0-7](#[1-5l]|l)"), (1970, 2199, (), ""),
-)  # fmt: skip
+    (0, 59, (), ""),
+    (0, 59, (), ""),
+    (0, 23, (), ""),
+    (1, 31, (), r"lw?|l-0*([12]?[1-9]|[123]0)|0*([12]?[1-9]|[123]0|31)w"),
+    (1, 12, _MONTHS, ""),
+    (0, 7, _DAYS, r"[0-7](#[1-5l]|l)"),
+    (1970, 2199, (), ""),
+)
 
 
 def unsupported(what: str) -> NotImplementedError:
@@ -79,9 +84,12 @@ def zones() -> dict[str, str]:
 def validate_schedule(name: str, schedule: Mapping[str, Any], may_skip: bool) -> bool:
     """Raise InvalidError for the rules that only a schedule has. Return whether it is skipped because it has ended."""
     check_value("schedule_name", name)
-    spec, misfire = schedule["spec"], schedule.get("misfire", {})
-    lines, zone = re.split(r"\s*\n\s*", spec["expression"].strip()), spec.get("time_zone", "").strip().replace(" ", "_").lower()
-    start, now = time_of(spec.get("start_at", "1970-01-01T00:00:00Z")), datetime.now(timezone.utc)
+    spec = schedule["spec"]
+    misfire = schedule.get("misfire", {})
+    lines = re.split(r"\s*\n\s*", spec["expression"].strip())
+    zone = spec.get("time_zone", "").strip().replace(" ", "_").lower()
+    start = time_of(spec.get("start_at", "1970-01-01T00:00:00Z"))
+    now = datetime.now(timezone.utc)
     ended = "end_at" in spec and time_of(spec["end_at"]) < max(start, now)
     enforce(
         (not all(map(_may_be_cron, lines)), f"{spec['expression']!r} is not a valid schedule"),
@@ -119,7 +127,9 @@ def _is_cron_item(item: str, low: int, high: int, names: Sequence[str], special:
         return True
     if not (parts := re.fullmatch(rf"(?:[*{'?' * bool(special)}]|(\d+)(?:-(\d+))?)(?:/(\d+))?", item)):
         return False
-    first, last, step = int(parts[1] or low), int(parts[2] or high), int(parts[3] or 1)
+    first = int(parts[1] or low)
+    last = int(parts[2] or high)
+    step = int(parts[3] or 1)
     count = last - first + 1 + (first > last) * (len(names) or high - low + 1)  # a range may wrap around
     return low <= min(first, last) and max(first, last) <= high and step >= 1 and (step <= max(count, 1) or low == 1970)
 

@@ -15,7 +15,8 @@ from rowlock._memory_journal import MAX_MESSAGES, Clock, MemoryJournal, is_unrec
 from rowlock._steps.retries import backoff_of, is_backoff
 from rowlock._values.stored import Encoded
 
-MAX_ENTRIES, MAX_CHILDREN = 20_000, 10_000
+MAX_ENTRIES = 20_000
+MAX_CHILDREN = 10_000
 
 
 class Journals:
@@ -44,7 +45,8 @@ class Journals:
 
     def lease(self, task_id: str) -> Message:
         """Begin an attempt, and return the fields of its lease."""
-        entries, j = [e for e in self.page(task_id) if e["kind"] != "message"], self._journals[task_id]
+        entries = [e for e in self.page(task_id) if e["kind"] != "message"]
+        j = self._journals[task_id]
         j.awaited = []
         journal = {"entries": entries, "iterations": j.iterations} if entries or j.iterations else None
         return {"journal": journal, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
@@ -88,7 +90,8 @@ class Journals:
             j.post("message", old["name"], value=old["value"], origin=old["origin"])
         elif old is not None and (key[0] != "checkpoint" or w["revision"] <= old["revision"]):
             if key[0] == "checkpoint" and forgotten and not j.repeats:
-                j.repeats, j.progressed = True, False
+                j.repeats = True
+                j.progressed = False
             if old["state"] == "pending":  # a worker asks again at a deadline, and real time passes while a step runs
                 for e in [old, *j.numbered(old.get("candidates", ()))]:
                     if "due" in e and e["deadline"] <= self.clock.stamp():
@@ -105,7 +108,8 @@ class Journals:
         return {"entry": entry}
 
     def _fill(self, j: MemoryJournal, entry: Message, w: Message) -> None:
-        kind, now = entry["kind"], self.clock.now
+        kind = entry["kind"]
+        now = self.clock.now
         entry |= {field: w[field] for field in ("mailbox", "candidates", "keep", "backoff", "save_number") if field in w}
         if kind == "step":
             entry["started_at"] = self.clock.stamp(-w.get("seconds", 0.0))
@@ -116,7 +120,8 @@ class Journals:
             if "error" in result:
                 j.end(entry, "failed", error=f"the unique key is taken by task {result['task_id']}")
             else:
-                entry["child_id"], j.progressed = result["task_id"], j.progressed or not j.repeats
+                entry["child_id"] = result["task_id"]
+                j.progressed = j.progressed or not j.repeats
                 self._children[result["task_id"]] = entry
                 # A child that a rewind spawns again keeps the keys of the first.
                 iteration = max((n for prefix, n in j.iterations.items() if w["name"].startswith(prefix)), default=0)
@@ -127,7 +132,8 @@ class Journals:
             fields = {field: w[field] for field in stored if field in w}
             j.end(entry, "failed" if "error" in w else "done", provisional=w.get("reopen", "never") != "never", **fields)
             if kind == "checkpoint":
-                j.progressed, j.repeats = True, False
+                j.progressed = True
+                j.repeats = False
         elif "until" in w:  # it is compared with a timestamp, as `steps.now` returns one
             until = (datetime.fromisoformat(w["until"]) - self.clock.start).total_seconds()
             left = max(until - self.clock.elapsed(), 0.0)
@@ -152,7 +158,9 @@ class Journals:
     def signal(self, task_id: str, request: Message, finished: bool) -> Message:
         """Apply a SignalTaskRequest, and return its response."""
         with self._lock:
-            j, name, ident = self.of(task_id), request["name"], request.get("message_id")
+            j = self.of(task_id)
+            name = request["name"]
+            ident = request.get("message_id")
             own = None if ident else j.entries.get(("signal", name))
             duplicate = ident in j.message_ids or (own is not None and own["state"] == "done")
             lost = finished and own is None and any(map(is_unreceived, j.entries.values()))
@@ -178,7 +186,9 @@ class Journals:
             return "completed"
         if j.held and j.held <= {e["origin"] for e in left}:
             return "dead_letter"
-        j.held, j.key_prefix, j.iterations = {e["origin"] for e in left}, f"{task_id}-{j.last}", {}
+        j.held = {e["origin"] for e in left}
+        j.key_prefix = f"{task_id}-{j.last}"
+        j.iterations = {}
         j.remove(e for e in j.entries.values() if not is_unreceived(e))
         return "pending"
 
@@ -187,7 +197,8 @@ class Journals:
     def suspend(self, task_id: str, suspension: Message) -> None:
         """Make a task wait for entries."""
         j = self.of(task_id)
-        j.awaited, j.first = j.numbered(suspension["entries"]), suspension["first"]
+        j.awaited = j.numbered(suspension["entries"])
+        j.first = suspension["first"]
         j.shielded = suspension.get("shielded", False)
         j.children_left = []
 
@@ -241,7 +252,8 @@ class Journals:
     def task_ended(self, task_id: str, parent: str, state: str, result: Encoded, error: str) -> bool:
         """Propagate the end of a task, and report whether a parent was told."""
         with self._lock:
-            entry, j = self._children.get(task_id), self._journals[task_id]
+            entry = self._children.get(task_id)
+            j = self._journals[task_id]
             told = entry is not None and entry["state"] == "pending"
             if told and entry is not None:
                 ending = {"completed": "done", "dead_letter": "failed"}.get(state, state)
@@ -277,7 +289,8 @@ class Journals:
         if not named:
             raise errors.NotFoundError(f"task {task_id} has no step {name!r}", status="NOT_FOUND", reason="no_such_step")
         children = [e for e in named if only and e["state"] == "failed" and "child_id" in e]
-        start, kept = math.inf if only else min(e.get("position") or math.inf for e in named), {}
+        start = math.inf if only else min(e.get("position") or math.inf for e in named)
+        kept = {}
         races = {e["position"] for e in j.entries.values() if e["kind"] == "race" and (e in named or e["position"] >= start)}
         for key, e in j.entries.items():
             if (e in named and e not in children) or e is backoff_of(name, j.entries) or e.get("lost_at") in races:
@@ -296,8 +309,10 @@ class Journals:
 
     def inherit(self, task_id: str, original: str, entries: bool) -> None:
         """Give a rerun the idempotency keys of its task, and optionally the work that it has recorded."""
-        j, new = self._journals[original], self._journals[task_id]
-        new.key_prefix, new.iterations = j.key_prefix or original, j.iterations
+        j = self._journals[original]
+        new = self._journals[task_id]
+        new.key_prefix = j.key_prefix or original
+        new.iterations = j.iterations
         if entries:
             undone = {"pending", "cancelled"}
             done = (item for item in j.entries.items() if item[1]["number"] < (j.delivered or math.inf))
@@ -305,7 +320,8 @@ class Journals:
 
     def inherit_interruption(self, task_id: str, original: str) -> bool:
         """Let a rerun continue the compensation of its task. Return False if that task was not interrupted."""
-        j, new = self._journals[original], self._journals[task_id]
+        j = self._journals[original]
+        new = self._journals[task_id]
         last = max((e["number"] for e in j.entries.values() if e.get("interrupted")), default=0)
         if last:
             new.replace({key: dict(e) for key, e in j.entries.items() if key in new.entries or e["number"] <= last}, j.last)

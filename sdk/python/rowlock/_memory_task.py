@@ -99,11 +99,22 @@ class Stored:
         if self.result_types:
             shown["result_types"] = b64encode(self.result_types).decode()
         failed = sum(e["cause"] != "released" for e in self.errors)
-        return defaults | shown | self.more | self.journal_fields(self.id) | {
-            "id": self.id, "state": self.state, "attempt": self.attempt, "retry_count": failed,
-            "result": b64encode(self.result).decode(), "reason": self.reason, "progress": self.progress,
-            "payload_bytes": len(b64decode(self.message.get("payload") or "")),
-        }  # fmt: skip
+        return (
+            defaults
+            | shown
+            | self.more
+            | self.journal_fields(self.id)
+            | {
+                "id": self.id,
+                "state": self.state,
+                "attempt": self.attempt,
+                "retry_count": failed,
+                "result": b64encode(self.result).decode(),
+                "reason": self.reason,
+                "progress": self.progress,
+                "payload_bytes": len(b64decode(self.message.get("payload") or "")),
+            }
+        )
 
 
 class SingletonKey:

@@ -16,11 +16,20 @@ from rowlock.options import NewTask
 from rowlock.records import ScheduleInfo
 
 _FIELDS = {
-    "in_zone": "spec.time_zone", "with_jitter": "spec.jitter_seconds", "starting_at": "spec.start_at", "ending_at": "spec.end_at",
-    "on_misfire": "misfire.policy", "catch_up": "misfire.catch_up_ticks", "misfire_grace": "misfire.grace_seconds",
-    "on_overlap": "overlap", "keep_ticks": "history_ticks", "end_after_runs": "max_runs", "end_after_failures": "max_failures",
-    "succeed_within": "deadline_seconds", "start_paused": "paused",
-}  # fmt: skip
+    "in_zone": "spec.time_zone",
+    "with_jitter": "spec.jitter_seconds",
+    "starting_at": "spec.start_at",
+    "ending_at": "spec.end_at",
+    "on_misfire": "misfire.policy",
+    "catch_up": "misfire.catch_up_ticks",
+    "misfire_grace": "misfire.grace_seconds",
+    "on_overlap": "overlap",
+    "keep_ticks": "history_ticks",
+    "end_after_runs": "max_runs",
+    "end_after_failures": "max_failures",
+    "succeed_within": "deadline_seconds",
+    "start_paused": "paused",
+}
 """The fields of a definition, by option."""
 
 _TYPES_LABEL = "rowlock.types"
@@ -135,7 +144,8 @@ def keep_encoding(codec: keyring.Codec, definition: Message, stored: Message) ->
 
 def _same_payload(codec: keyring.Codec, new: Message, old: Message) -> bool:
     """Report whether two tasks have the same payload before encoding, and the same encryption key."""
-    a, b = b64decode(new.get("payload") or ""), b64decode(old.get("payload") or "")
+    a = b64decode(new.get("payload") or "")
+    b = b64decode(old.get("payload") or "")
     if not a or not b or new["kind"] != old.get("kind") or keyring.header_of(a) != keyring.header_of(b):
         return False
     try:

@@ -37,7 +37,8 @@ class ThreadPool:
     """
 
     def __init__(self, name: str, around: Callable[[Callable[[], None]], object] = lambda work: work()) -> None:
-        self._name, self._around = name, around
+        self._name = name
+        self._around = around
         self._ending: queue.SimpleQueue[threading.Thread] = queue.SimpleQueue()
         self._process = os.getpid()
         self._jobs: queue.SimpleQueue[tuple[Any, ...] | None] = queue.SimpleQueue()
@@ -163,7 +164,8 @@ async def lend_loop(function: Callable[[], T]) -> T:
 
     The thread is not one of the loop's executor, because the coroutines that the function waits for may need those.
     """
-    loop, done = asyncio.get_running_loop(), Future[T]()
+    loop = asyncio.get_running_loop()
+    done = Future[T]()
     done.set_running_or_notify_cancel()
 
     def run() -> None:

@@ -23,7 +23,9 @@ from rowlock.running import RunningTask, current
 log = logging.getLogger("rowlock")
 
 BAGGAGES = BAGGAGE, SENTRY_BAGGAGE = "baggage", "sentry-baggage"
-MAX_LABELS, MAX_LABEL_BYTES = 32, 256  # the server's limits
+# The servers' limits.
+MAX_LABELS = 32
+MAX_LABEL_BYTES = 256
 MAX_HEADER = 1024  # bytes, before the codec
 ENCODED = "rowlock.encoded-"  # precedes the name of a header that the codec has changed, and that is stored in base64
 
@@ -85,7 +87,8 @@ def with_headers(labels: Mapping[str, str], new: Mapping[str, str], codec: Codec
     for name, value in new.items():
         if name in labels or ENCODED + name in labels:
             continue
-        room, kept = (MAX_LABELS - len(merged)) * MAX_LABEL_BYTES, ""
+        room = (MAX_LABELS - len(merged)) * MAX_LABEL_BYTES
+        kept = ""
         for item in value.split(","):
             if len(longer := f"{kept},{item}" if kept else item) <= min(room, MAX_HEADER):
                 kept = longer
@@ -205,7 +208,8 @@ def _span(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
         if outcome.state in ("failed", "permanent"):
             _set_error(span, outcome.exception, outcome.error.partition("\n")[0])
 
-    token, tracer = context.attach(parent), trace.get_tracer("rowlock")
+    token = context.attach(parent)
+    tracer = trace.get_tracer("rowlock")
     try:
         with tracer.start_as_current_span(f"process {task.queue}", kind=trace.SpanKind.CONSUMER, attributes=attributes) as span:
             yield report

@@ -37,21 +37,52 @@ _MESSAGES = (
 
 # The values of a field in any message: a regular expression, or a type with the least and the largest size or number. A missing
 # or zero value selects the default.
-_NAME, _YEARS = r"(?a)[^\W_][\w.-]{0,127}", 100 * 365 * 86400
+_NAME = r"(?a)[^\W_][\w.-]{0,127}"
+_YEARS = 100 * 365 * 86400
 _VALUES: dict[str, str | tuple[type, int, int]] = {
-    "queue": _NAME, "ref": _NAME, "schedule_name": _NAME, "unique_mode": "unique_default|reject|return|replace|debounce",
-    "overlap": "skip|allow|queue_one|replace_waiting|terminate|cancel", "policy": "fire_once|skip|catch_up",
-    "request_id": (str, 0, 64), "hold_reason": (str, 0, 256), "keys": (list, 1, 1000), "max_running": (int, 0, 2**32 - 1),
-    "kind": (str, 0, 128), "unique_key": (str, 0, 256), "fair_key": (str, 0, 128), "singleton_key": (str, 0, 256),
-    "sticky_key": (str, 0, 256), "trace_context": (str, 0, 512), "message_id": (str, 0, 256), "name": (str, 0, 128),
-    "signal_name": (str, 1, 256), "label_key": (str, 1, 63), "label_value": (str, 0, 256), "payload": (bytes, 0, 1 << 20),
-    "callback_payload": (bytes, 0, 16 << 10), "labels": (dict, 0, 32), "require": (dict, 0, 32), "dependencies": (list, 0, 100),
-    "delays_seconds": (list, 0, 50), "tasks": (list, 1, 1000), "ids": (list, 1, 1000), "priority": (int, 0, 9),
-    "max_attempts": (int, 1, 10_000), "max_worker_deaths": (int, 1, 100), "multiplier": (float, 1, 1000),
-    "history_ticks": (int, 1, 1000), "catch_up_ticks": (int, 1, 1000), "max_runs": (int, 1, 2**32 - 1),
-    "max_failures": (int, 1, 2**32 - 1), "jitter_seconds": (float, 0, 86400), "deadline_seconds": (float, 1, _YEARS),
-    "start_on_parent_failure": "dead_letter", "misfire_grace": (float, 1, _YEARS), "idle_timeout_seconds": (float, 1, 366 * 86400),
-}  # fmt: skip
+    "queue": _NAME,
+    "ref": _NAME,
+    "schedule_name": _NAME,
+    "unique_mode": "unique_default|reject|return|replace|debounce",
+    "overlap": "skip|allow|queue_one|replace_waiting|terminate|cancel",
+    "policy": "fire_once|skip|catch_up",
+    "request_id": (str, 0, 64),
+    "hold_reason": (str, 0, 256),
+    "keys": (list, 1, 1000),
+    "max_running": (int, 0, 2**32 - 1),
+    "kind": (str, 0, 128),
+    "unique_key": (str, 0, 256),
+    "fair_key": (str, 0, 128),
+    "singleton_key": (str, 0, 256),
+    "sticky_key": (str, 0, 256),
+    "trace_context": (str, 0, 512),
+    "message_id": (str, 0, 256),
+    "name": (str, 0, 128),
+    "signal_name": (str, 1, 256),
+    "label_key": (str, 1, 63),
+    "label_value": (str, 0, 256),
+    "payload": (bytes, 0, 1 << 20),
+    "callback_payload": (bytes, 0, 16 << 10),
+    "labels": (dict, 0, 32),
+    "require": (dict, 0, 32),
+    "dependencies": (list, 0, 100),
+    "delays_seconds": (list, 0, 50),
+    "tasks": (list, 1, 1000),
+    "ids": (list, 1, 1000),
+    "priority": (int, 0, 9),
+    "max_attempts": (int, 1, 10_000),
+    "max_worker_deaths": (int, 1, 100),
+    "multiplier": (float, 1, 1000),
+    "history_ticks": (int, 1, 1000),
+    "catch_up_ticks": (int, 1, 1000),
+    "max_runs": (int, 1, 2**32 - 1),
+    "max_failures": (int, 1, 2**32 - 1),
+    "jitter_seconds": (float, 0, 86400),
+    "deadline_seconds": (float, 1, _YEARS),
+    "start_on_parent_failure": "dead_letter",
+    "misfire_grace": (float, 1, _YEARS),
+    "idle_timeout_seconds": (float, 1, 366 * 86400),
+}
 
 # By route or field: the fields that are not allowed anywhere inside it, and those that have the values of another name there.
 _ALONE = {"dependencies": "", "on_parent_failure": ""}
@@ -156,9 +187,12 @@ def _check_task(task: Mapping[str, Any]) -> None:
     check_value("queue", task.get("queue"))
     for kind in task.get("former_kinds", ()):
         check_value("kind", kind)
-    delay, limit = task.get("delay_seconds", 0), task.get("debounce_max_seconds", 0)
-    mode, window = task.get("unique_mode"), task.get("unique_window_seconds")
-    backoff, parents = task.get("backoff") or {}, [d.get("task_id") or d.get("ref") for d in task.get("dependencies", ())]
+    delay = task.get("delay_seconds", 0)
+    limit = task.get("debounce_max_seconds", 0)
+    mode = task.get("unique_mode")
+    window = task.get("unique_window_seconds")
+    backoff = task.get("backoff") or {}
+    parents = [d.get("task_id") or d.get("ref") for d in task.get("dependencies", ())]
     handler = task.get("on_failure")
     enforce(
         (handler and not handler.get("kind"), "on_failure.kind is required: the kind of the task that handles the failure"),

@@ -138,7 +138,8 @@ class Connection:
         self.sent = False
         """Whether the latest request was written completely, so that a server may have applied it."""
         self.idle_since = 0.0
-        self._process, self._echo = os.getpid(), ""
+        self._process = os.getpid()
+        self._echo = ""
 
     def is_inherited(self) -> bool:
         return self._process != os.getpid()
@@ -174,7 +175,8 @@ class Connection:
 
     def send(self, method: str, path: str, token: str, body: bytes, check: Callable[[], None], accept: str = "*/*") -> None:
         """Write a request."""
-        self.sent, self._echo = False, new_echo()
+        self.sent = False
+        self._echo = new_echo()
         self._check_owner()
         authorization = f"Authorization: Bearer {token}\r\n" if token else ""
         head = f"{method} {self._base}{path} HTTP/1.1\r\n{self._headers}{authorization}Accept: {accept}\r\n{ECHO}: {self._echo}\r\n"
@@ -213,14 +215,16 @@ class Connection:
         if httptools is None:
             stream = self.stream(check)
             response = Response.of(stream.status, stream.headers.get, stream.read())
-            response.reusable, response.echo = not stream.will_close, stream.headers.get(ECHO, "")
+            response.reusable = not stream.will_close
+            response.echo = stream.headers.get(ECHO, "")
             return response
         return Response().parse(partial(self.receive, check), check)
 
 
 class _Reader(io.RawIOBase):
     def __init__(self, connection: Connection, check: Callable[[], None]) -> None:
-        self._connection, self._check = connection, check
+        self._connection = connection
+        self._check = check
 
     def readable(self) -> bool:
         return True

@@ -178,9 +178,11 @@ def _lane_of(task: RunningTask) -> Lane:
         return "alone"
     step = step_limit.get()
     if step is not None and step.attempt:
-        attempt, is_last = step.attempt, step.attempt >= step.max_attempts
+        attempt = step.attempt
+        is_last = step.attempt >= step.max_attempts
     else:
-        attempt, is_last = task.attempt - task.worker_deaths, task.is_last_attempt
+        attempt = task.attempt - task.worker_deaths
+        is_last = task.is_last_attempt
     if attempt <= 1:
         return "first"
     return "last" if is_last else "retry"

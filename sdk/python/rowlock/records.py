@@ -743,7 +743,8 @@ def read(cls: type[T], message: dict[str, Any]) -> T:
 
 
 def _reader(hint: Any) -> Callable[[Any], Any]:
-    origin, args = typing.get_origin(hint), typing.get_args(hint)
+    origin = typing.get_origin(hint)
+    args = typing.get_args(hint)
     if origin in (typing.Union, types.UnionType):
         return _reader(args[0])
     if origin is list:

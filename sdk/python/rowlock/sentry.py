@@ -21,7 +21,8 @@ from rowlock._trace import Outcome
 from rowlock.errors import RetryAfter
 from rowlock.running import RunningTask
 
-_TRACE, _BAGGAGE = "sentry-trace", _trace.SENTRY_BAGGAGE
+_TRACE = "sentry-trace"
+_BAGGAGE = _trace.SENTRY_BAGGAGE
 
 
 class RowlockIntegration(Integration):

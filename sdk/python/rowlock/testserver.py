@@ -65,7 +65,8 @@ class Server:
             self._errors: list[HandlerErrors] = []
             self._workers = ExitStack()
             grpc, http = self._undo.enter_context(_dev_server.running(self._flags))
-            self.url, self._address = f"http://{http}", grpc
+            self.url = f"http://{http}"
+            self._address = grpc
             variables = {"URL": self.url, "ADDR": grpc, "EAGER": "0", **dict.fromkeys(_CREDENTIALS)}
             in_usual_environment = self._undo.enter_context(ExitStack())
             self._undo.callback(_set_environment, _set_environment({f"ROWLOCK_{k}": v for k, v in variables.items()}))
@@ -148,7 +149,8 @@ class Server:
 
     def _copies(self, targets: tuple[Target, ...], errors: HandlerErrors, until_empty: bool) -> list[Worker]:
         """Return a new worker for each worker among the targets, and one for all their tasks."""
-        workers, groups = [], []
+        workers = []
+        groups = []
         for target in targets:
             found = _app.find(target) if isinstance(target, str) else target
             if isinstance(found, Worker):
@@ -194,7 +196,8 @@ def _copy(worker: Worker, errors: HandlerErrors, **changes: Any) -> Worker:
     settings = {name: getattr(worker, name) for name in inspect.signature(Worker).parameters if name != "tasks"}
     new = copy.copy(worker)
     Worker.__init__(new, hosting(worker).selection(), **settings | changes)
-    hosting(new).in_test, hosting(new).on_failure = True, errors.add
+    hosting(new).in_test = True
+    hosting(new).on_failure = errors.add
     return new
 
 

@@ -26,10 +26,13 @@ class Watch(Iterator[Event]):
     def __init__(self, caller: _http.Caller, query: dict[str, Any], after: str, retry_for: float) -> None:
         self.position = after
         """Where to resume: after the last returned event and any that did not match."""
-        self._caller, self._query, self._retry_for = caller, query, retry_for
+        self._caller = caller
+        self._query = query
+        self._retry_for = retry_for
         self._ids: set[str] = set()  # filtered here, if there are too many for the servers
         if len(query.get("ids") or ()) > MAX_IDS:
-            self._ids, self._query = set(map(canonical_id, query["ids"])), query | {"ids": []}
+            self._ids = set(map(canonical_id, query["ids"]))
+            self._query = query | {"ids": []}
         self._line = Line()
         self._ready: list[tuple[str, Event]] = []
         self._stream = self._open()

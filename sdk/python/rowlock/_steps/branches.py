@@ -42,7 +42,8 @@ class Branches:
         if task is None:
             self.root.thread = threading.get_ident()
         else:
-            self.root.task, self._tasks[id(task)] = weakref.ref(task), self.root
+            self.root.task = weakref.ref(task)
+            self._tasks[id(task)] = self.root
             watch(task.get_loop())
 
     def __enter__(self) -> None:
@@ -77,7 +78,8 @@ class Branches:
             self._used = [b for b in self._used if b.task or not (b.future and b.future.done())]
 
     def _use(self, branch: Branch, future: asyncio.Task[Any] | Future[Any] | None) -> None:
-        branch.future, self._concurrent = future, True
+        branch.future = future
+        self._concurrent = True
         self._used.append(branch)
 
     def _adopt(self, task: asyncio.Task[Any]) -> Branch:
@@ -90,9 +92,11 @@ class Branches:
 
     def add(self, branch: Branch, task: asyncio.Task[Any]) -> None:
         """Follow a task, unless it has a branch already, as an eager task may when its creation returns."""
-        tasks, key = self._tasks, id(task)
+        tasks = self._tasks
+        key = id(task)
         if key not in tasks:
-            branch.task, tasks[key] = weakref.ref(task, lambda _: tasks.pop(key, None)), branch
+            branch.task = weakref.ref(task, lambda _: tasks.pop(key, None))
+            tasks[key] = branch
 
     def uncaught(self) -> Iterator[BaseException]:
         """Yield the errors that have ended a branch, and that the handler can only get after a wait."""
@@ -106,7 +110,8 @@ class Branches:
     @contextmanager
     def waiting(self) -> Iterator[None]:
         """Count the caller as waiting."""
-        branch, thread = self.here(), 0 if asyncio._get_running_loop() else threading.get_ident()
+        branch = self.here()
+        thread = 0 if asyncio._get_running_loop() else threading.get_ident()
         branch.waiting += 1
         self._waiting_threads.append(thread)
         try:
@@ -167,7 +172,8 @@ class _Factory:
     def __call__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> Any:
         if (known := _here.get()) is None or in_step.get():
             return self._inner(loop, coroutine, **options)
-        branches, branch = known[0], Branch()
+        branches = known[0]
+        branch = Branch()
         token = _here.set((branches, branch))
         try:
             task = self._inner(loop, coroutine, **options)

@@ -29,7 +29,10 @@ class CatchUp:
     """Follows one attempt's saves of a recorded checkpoint."""
 
     def __init__(self, replay: Replay, entry: Message, data: Encoded, saves: Saves) -> None:
-        self._replay, self._entry, self._recorded, self._saves = replay, entry, data, saves
+        self._replay = replay
+        self._entry = entry
+        self._recorded = data
+        self._saves = saves
         # The revision is only a substitute, because it also counts the saves of earlier runs.
         self._number = int(entry.get("save_number") or entry["revision"])
         self._saved_recorded = self._saved_after_newest = False
@@ -39,7 +42,8 @@ class CatchUp:
         if self._saves.number:
             return False
         self._replay.horizon = max(self._replay.horizon, self._entry["number"])
-        self._saves.number, self._saves.latest = self._number, self._recorded
+        self._saves.number = self._number
+        self._saves.latest = self._recorded
         return True
 
     def save(self, data: Encoded) -> None:

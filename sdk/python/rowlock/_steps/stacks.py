@@ -21,9 +21,13 @@ from typing import Any
 _POOL = "concurrent.futures.thread"
 _STEP_CALLS = ("rowlock.steps", "rowlock._steps.cursor", "rowlock._steps.handles")  # the modules with calls that a handler awaits
 _ASYNC_JOINS = {
-    ("asyncio.tasks", "_wait"), ("asyncio.tasks", "wait_for"), ("asyncio.taskgroups", "__aexit__"),
-    ("asyncio.taskgroups", "_aexit"), ("asyncio.tasks", "_wait_for_one"), ("anyio._backends._asyncio", "__aexit__"),
-}  # fmt: skip
+    ("asyncio.tasks", "_wait"),
+    ("asyncio.tasks", "wait_for"),
+    ("asyncio.taskgroups", "__aexit__"),
+    ("asyncio.taskgroups", "_aexit"),
+    ("asyncio.tasks", "_wait_for_one"),
+    ("anyio._backends._asyncio", "__aexit__"),
+}
 
 
 def members(e: BaseException) -> Sequence[BaseException]:

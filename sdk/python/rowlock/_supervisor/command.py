@@ -92,7 +92,8 @@ def _scaled(settings: Settings, processes: int) -> Settings:
 
 
 def _run_with_reload(run_once: Callable[[Callable[[], int]], int], signals: StopSignals) -> None:
-    changed, done = threading.Event(), threading.Event()
+    changed = threading.Event()
+    done = threading.Event()
 
     def watch(seen: dict[str, int]) -> None:
         while not done.wait(SCAN_INTERVAL):

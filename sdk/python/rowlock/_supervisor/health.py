@@ -55,7 +55,8 @@ def serving(address: tuple[str, int] | None, problem: Callable[[], str], registe
         raise errors.RowlockError(f"cannot listen on --health-addr: {e}") from None
     with ThreadingTCPServer(address, Probe, bind_and_activate=False) as server:
         server.socket.close()
-        server.socket, server.daemon_threads = listener, True
+        server.socket = listener
+        server.daemon_threads = True
         threading.Thread(target=server.serve_forever, args=[POLL_INTERVAL], name="rowlock-health", daemon=True).start()
         try:
             yield

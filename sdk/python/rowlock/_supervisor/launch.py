@@ -32,7 +32,8 @@ def child_command(rerun_launcher: bool, setup: str) -> list[str]:
 
 def own_command() -> list[str]:
     """Return the command line of this process. The script's path is absolute, because it may have changed the directory."""
-    command, main = [sys.executable, *sys.orig_argv[1:]], sys.modules["__main__"]
+    command = [sys.executable, *sys.orig_argv[1:]]
+    main = sys.modules["__main__"]
     if getattr(main, "__spec__", None) is None and sys.argv[0] in command[1:]:
         command[command.index(sys.argv[0], 1)] = getattr(main, "__file__", sys.argv[0])
     return command
@@ -40,7 +41,8 @@ def own_command() -> list[str]:
 
 def hooks() -> Counter[str]:
     """Count this process's hooks by name. A script that is also imported as a module registers them twice, which counts once."""
-    in_script, elsewhere = Counter[str](), Counter[str]()
+    in_script = Counter[str]()
+    elsewhere = Counter[str]()
     for hook in (*_hooks.before.all, *_hooks.after.all, *_hooks.around.all):
         (in_script if getattr(hook, "__module__", "") == "__main__" else elsewhere)[_kinds.path_of(hook)] += 1
     return in_script | elsewhere

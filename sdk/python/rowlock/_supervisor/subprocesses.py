@@ -27,7 +27,8 @@ def run(arguments: Sequence[str], options: argparse.Namespace, stop_requests: Ca
     try:
         while running or start_times:
             if (requests := stop_requests()) > forwarded:
-                forwarded, start_times = requests, []
+                forwarded = requests
+                start_times = []
                 for process in running:
                     process.terminate()
             while start_times and start_times[0] <= time.monotonic():

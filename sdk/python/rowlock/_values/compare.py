@@ -70,7 +70,8 @@ def difference(name: str, sent: Any, received: Any, hint: Any) -> Difference:
 class _Comparison:
     def __init__(self, name: str, hint: Any) -> None:
         self.found = Difference()
-        self._name, self._hint = name, hint
+        self._name = name
+        self._hint = hint
         self._declared_cache: dict[Any, list[Any]] = {}
 
     def compare(self, sent: Any, received: Any, path: _Path) -> None:
@@ -95,7 +96,8 @@ class _Comparison:
 
     def _compare_classes(self, sent: Any, received: Any, path: _Path) -> None:
         """Compare values of different classes."""
-        ours, theirs = type(sent), type(received)
+        ours = type(sent)
+        theirs = type(received)
         declared = self._declared(path)
         member, chosen = (next((base for base in cls.__mro__ if base in declared), None) for cls in (ours, theirs))
         ambiguous = member is not None and member is not chosen

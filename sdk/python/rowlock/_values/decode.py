@@ -124,7 +124,8 @@ def _rewrite(hint: Any) -> Any:
     if len(options) > 1:
         return _union(options)
     hint = options[0]
-    cls, args = hints.class_of(hint), typing.get_args(hint)
+    cls = hints.class_of(hint)
+    args = typing.get_args(hint)
     if cls is Literal:
         return _choice(hint, args)
     if not isinstance(cls, type) or cls is Hashable:
@@ -228,7 +229,9 @@ def _best_of(options: list[Any]) -> Convert:
             if name in _preferred.get():
                 with contextlib.suppress(ValueError, TypeError, ArithmeticError):
                     return validate(value)
-        candidates, errors, text = [], [], dumps(value)
+        candidates = []
+        errors = []
+        text = dumps(value)
         for validate in validators:
             try:
                 candidate = validate(value)
@@ -280,7 +283,8 @@ def _object(fields: Mapping[str, Any], extra: Literal["allow", "ignore"]) -> Con
 
 def _arguments(cls: type, fields: Mapping[str, Any]) -> Convert:
     """Return the reader of a constructor's arguments. It omits a null that is the field's default."""
-    validate, optional = _object(fields, "ignore"), hints.none_defaults(cls)
+    validate = _object(fields, "ignore")
+    optional = hints.none_defaults(cls)
 
     def read(value: Any) -> Any:
         if isinstance(value, dict):
@@ -301,7 +305,8 @@ def _typeddict(hint: Any) -> Convert:
 
 
 def _dataclass(hint: Any) -> Convert:
-    cls, annotations = hints.class_of(hint), hints.fields(hint)
+    cls = hints.class_of(hint)
+    annotations = hints.fields(hint)
     fields = dataclasses.fields(cls)
     validate = _arguments(cls, {f.name: annotations.get(f.name, Any) for f in fields if f.init})
     required = [f.name for f in fields if f.init and f.default is f.default_factory is dataclasses.MISSING]
@@ -321,7 +326,8 @@ def _dataclass(hint: Any) -> Convert:
 
 
 def _namedtuple(hint: Any) -> Convert:
-    cls, annotations = hints.class_of(hint), hints.fields(hint)
+    cls = hints.class_of(hint)
+    annotations = hints.fields(hint)
     validate = _arguments(cls, {name: annotations.get(name, Any) for name in cls._fields})
 
     def build(value: Any) -> Any:

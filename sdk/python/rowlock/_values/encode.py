@@ -143,7 +143,8 @@ class KeyCollision(ValueError):
 
 def is_plain(value: Any) -> bool:
     """Report whether a value consists of JSON's own types, with strings as keys. It must not contain itself."""
-    scalars, pending = hints.SCALARS, [value]
+    scalars = hints.SCALARS
+    pending = [value]
     for part in pending:  # it grows, because recursion would fail for values that the encoder accepts
         if type(part) is dict:
             for key, item in part.items():

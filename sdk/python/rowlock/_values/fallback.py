@@ -48,7 +48,8 @@ def annotations_of(definition: Any) -> dict[str, Any]:
 
 def convert(value: Any, hint: Any) -> Any:
     """Convert parsed JSON to a type. A value is returned unchanged if there is no rule for its type."""
-    origin, args = typing.get_origin(hint), typing.get_args(hint)
+    origin = typing.get_origin(hint)
+    args = typing.get_args(hint)
     if origin is typing.Annotated:
         return value if args[-1] is UNCHECKED else convert(value, args[0])
     if origin in (typing.Union, types.UnionType):

@@ -41,7 +41,8 @@ if sys.version_info >= (3, 14):
         return annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
 
 else:
-    signature_of, _annotations_of = inspect.signature, inspect.get_annotations
+    signature_of = inspect.signature
+    _annotations_of = inspect.get_annotations
 
 
 def resolve(annotation: Any, namespace: dict[str, Any], missing: set[str], local: abc.Mapping[str, Any] | None = None) -> Any:
@@ -95,7 +96,8 @@ def is_alias(hint: Any) -> bool:
 
 def unwrap(hint: Any) -> Any:
     """Remove the wrappers that do not affect a value: Annotated, NewType, aliases, type variables and qualifiers."""
-    origin, args = typing.get_origin(hint), typing.get_args(hint)
+    origin = typing.get_origin(hint)
+    args = typing.get_args(hint)
     if origin is typing.Annotated or getattr(origin, "_name", "") in ("Final", "Required", "NotRequired", "ReadOnly"):
         return unwrap(args[0])
     if is_alias(hint):
@@ -165,7 +167,8 @@ def _child(hint: Any, parent: Any, key: Any) -> list[Any]:
     """Return the annotation of an item or field, or nothing if the hint does not describe the parent."""
     if hint is Any:
         return [Any]
-    cls, args = class_of(hint), typing.get_args(hint)
+    cls = class_of(hint)
+    args = typing.get_args(hint)
     if is_typeddict(cls):
         return [str if key is KEY else fields(hint).get(key, Any)] if isinstance(parent, dict) else []
     if cls not in type(parent).__mro__:  # isinstance would accept, or raise for, protocols

@@ -59,7 +59,8 @@ def field_names(cls: Any) -> list[str]:
 
 def _rows(value: Any) -> Iterator[Any]:
     """Yield the ORM objects in a value, which may contain itself. It does not look inside them."""
-    parts, seen = [value], {}
+    parts = [value]
+    seen = {}
     while parts:
         part = parts.pop()
         if type(part) in hints.SCALARS or id(part) in seen:

@@ -63,7 +63,8 @@ def shape_of(sent: Any, received: Any) -> Shape:
 
 
 def _mapping_shape(sent: Mapping[Any, Any], received: dict[Any, Any]) -> Shape:
-    keys, items = [], []
+    keys = []
+    items = []
     for (key, item), (received_key, received_item) in zip(sent.items(), received.items(), strict=False):
         text = _text_of(received_key)
         keys.append((text, _class_shape(key, received_key, _SCALAR_KEYS)))

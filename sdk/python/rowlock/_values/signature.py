@@ -38,7 +38,8 @@ class _Resolved:
     """The types of a function's parameters and result."""
 
     def __init__(self, fn: Any, supplied: Collection[str]) -> None:
-        signature, inner = _without(hints.signature_of(fn), supplied), inspect.unwrap(fn)
+        signature = _without(hints.signature_of(fn), supplied)
+        inner = inspect.unwrap(fn)
         self.namespace: dict[str, Any] = getattr(inner, "__globals__", {})
         self.missing: set[str] = set()
         local = {p.__name__: p for p in getattr(inner, "__type_params__", ())}
@@ -77,7 +78,10 @@ class Signature:
     """The payload format of a function: an object of arguments by name, or the only argument if that is an object itself."""
 
     def __init__(self, fn: Callable[..., Any], kind: str, supplied: Collection[str] = (), ignores_unknown: bool = False) -> None:
-        self._fn, self._kind, self._supplied, self._ignores_unknown = fn, kind, supplied, ignores_unknown
+        self._fn = fn
+        self._kind = kind
+        self._supplied = supplied
+        self._ignores_unknown = ignores_unknown
         declared = hints.signature_of(fn)
         if unknown := [name for name in supplied if name not in declared.parameters]:
             raise InvalidError(f"task {kind} has no parameter {unknown[0]!r}, which is listed in supplied")
@@ -123,7 +127,8 @@ class Signature:
     def _may_be_record(self) -> bool:
         """Report whether the primary parameter is a model, or has an annotation that cannot be evaluated yet."""
         resolved = _Resolved(self._fn, self._supplied)  # not kept, because the function's module may still be loading
-        type_, parameter = resolved.types[self._primary], self._signature.parameters[self._primary]
+        type_ = resolved.types[self._primary]
+        parameter = self._signature.parameters[self._primary]
         return type_.has_record or bool(resolved.missing) or (type_.is_any and parameter.annotation is not parameter.empty)
 
     def encode(self, args: Any, kwargs: Any) -> tuple[Any, bytes]:
@@ -330,7 +335,8 @@ class Signature:
         return name not in fields or is_same_model or not layout.accepts(own, fields[name])
 
     def _read_named(self, value: dict[str, Any], resolved: _Resolved, marks: MarksByName) -> dict[str, Any]:
-        types, arguments = resolved.types, {}
+        types = resolved.types
+        arguments = {}
         if resolved.extra is None and not value.keys() <= types.keys():
             if not self._ignores_unknown:
                 raise UnknownArgument(f"{self._kind} has no argument {', '.join(sorted(value.keys() - types.keys()))}")
@@ -362,7 +368,8 @@ def _without(signature: inspect.Signature, names: Collection[str]) -> inspect.Si
 
 def _by_keyword_after(signature: inspect.Signature, supplied: Collection[str]) -> inspect.Signature:
     """Make the parameters from the first supplied one on keyword-only, so that a decorator can pass its own either way."""
-    parameters, follows = [], False
+    parameters = []
+    follows = False
     for p in signature.parameters.values():
         follows |= p.name in supplied
         if p.kind is not p.VAR_POSITIONAL:

@@ -111,7 +111,8 @@ def best_encoding(value: Any, attempt: Callable[[bytes, MarksByName], Trial], ma
     `attempt` reads JSON with marks. `markable` has the values, by name, that may get marks.
     """
     tried: set[bytes] = set()
-    trials, errors = [], []
+    trials = []
+    errors = []
     for encoder in ENCODERS:
         try:
             if (data := encoder.dumps(value)) in tried:

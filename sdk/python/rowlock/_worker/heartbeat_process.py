@@ -108,7 +108,8 @@ def main(fd: int, board_fd: int | None = None) -> None:
     channel.send("ready")
     transport: Transport | None = None
     started = True
-    session, ttl = "", 30.0
+    session = ""
+    ttl = 30.0
     held: dict[str, str] = {}
     board = StepBoard(board_fd)
     heard_at = time.monotonic()

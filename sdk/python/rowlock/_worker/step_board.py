@@ -81,7 +81,8 @@ class StepBoard:
         steps = []
         for slot, is_used in enumerate(self._memory[:SLOTS].rstrip(b"\0")):
             content = self._memory[_span(slot)]
-            checksum, record = content[:_CHECKSUM_SIZE], content[_CHECKSUM_SIZE:]
+            checksum = content[:_CHECKSUM_SIZE]
+            record = content[_CHECKSUM_SIZE:]
             if is_used and checksum == _checksum(record):
                 began, token, name = _RECORD.unpack(record)
                 steps.append(Step(began, _text(token), _text(name)))

@@ -28,5 +28,6 @@ def enqueue_on_commit(task: NewTask, *, using: str | None = None) -> None:
 
     The task is lost if the process dies right after the commit. `rowlock.outbox` closes that gap.
     """
-    context, client = contextvars.copy_context(), declared(defined[task.kind]).client if task.kind in defined else None
+    context = contextvars.copy_context()
+    client = declared(defined[task.kind]).client if task.kind in defined else None
     transaction.on_commit(lambda: context.run((client or default_client()).enqueue, task), using=using)

@@ -44,7 +44,8 @@ def payload(task: Task, args: list[Any], kwargs: dict[str, Any], using: dict[str
     """Encode a call with normalized arguments, and the types of their keys. Raise TypeError if the function cannot take them."""
     signature_of(task.func, follow_wrapped=False).bind(*[None] * task.takes_context, *args, **kwargs)
     data = dumps({"args": args, "kwargs": kwargs, "using": using})
-    received, marks = json.loads(data), {}
+    received = json.loads(data)
+    marks = {}
     for name, value in (("args", args), ("kwargs", kwargs)):
         difference = compare.difference(name, value, received[name], Any)
         if difference.effect is compare.Effect.LOST:  # keys that collide, such as 1 and "1"

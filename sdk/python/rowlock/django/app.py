@@ -13,7 +13,8 @@ from rowlock.worker import Worker
 def _make_worker() -> Worker:
     if not apps.ready:
         django.setup()
-    tasks, queues = autodiscover(), set()
+    tasks = autodiscover()
+    queues = set()
     if django.VERSION >= (6, 0):
         from django.tasks import task_backends
 

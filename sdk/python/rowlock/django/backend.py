@@ -113,13 +113,16 @@ class RowlockBackend(BaseTaskBackend):
 
     def _enqueue(self, client: rowlock.Client, task: Task, args: Any, kwargs: Any) -> TaskResult:
         self.validate_task(task)
-        args, kwargs = normalize_json(args), normalize_json(kwargs)
+        args = normalize_json(args)
+        kwargs = normalize_json(kwargs)
         options: dict[str, Any] = {**self._task_options, "queue": task.queue_name, "priority": _priority(task.priority)}
         using = {"backend": self.alias, "priority": task.priority, "queue_name": task.queue_name}
         if task.run_after is not None:
             aware = task.run_after if timezone.is_aware(task.run_after) else timezone.make_aware(task.run_after)
-            options, using["run_after"] = dict(merge(options, {"run_at": aware})), task.run_after.isoformat()
-        now, labels = timezone.now(), options.get("labels", {})
+            options = dict(merge(options, {"run_at": aware}))
+            using["run_after"] = task.run_after.isoformat()
+        now = timezone.now()
+        labels = options.get("labels", {})
         if len(labels) < MAX_LABELS:
             options["labels"] = {**labels, ENQUEUED_AT: (now if timezone.is_aware(now) else timezone.make_aware(now)).isoformat()}
         receipt = client.enqueue(task.module_path, _json.payload(task, args, kwargs, using), **options)
@@ -210,7 +213,8 @@ class _Attempt:
     """The Django view of one attempt."""
 
     def __init__(self, task: Task, args: list[Any], kwargs: dict[str, Any], using: dict[str, Any] | None) -> None:
-        self._running, now = rowlock.current_task(), timezone.now()
+        self._running = rowlock.current_task()
+        now = timezone.now()
         self.result = _result(
             _with_overrides(task, using),
             self._running.id,
@@ -226,7 +230,8 @@ class _Attempt:
         backend = self.result.task.get_backend()
         self.signal = {"sender": type(backend), "task_result": self.result}
         control(self._running).retrying.retry_test = getattr(backend, "_retry_test", None)
-        self._function, self._kwargs = task.func, kwargs
+        self._function = task.func
+        self._kwargs = kwargs
         self._postpone_if_unknown(task.func)
 
     def _postpone_if_unknown(self, function: Any) -> None:

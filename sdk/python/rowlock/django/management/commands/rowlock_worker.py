@@ -34,7 +34,8 @@ class Command(BaseCommand):
             add_worker_options(shown.add_argument_group("worker options"))
             return shown.format_help()
 
-        parser.parse_args, parser.format_help = parse_args, format_help
+        parser.parse_args = parse_args
+        parser.format_help = format_help
         return parser
 
     def handle(self, *args: str, **options: Any) -> None:
