@@ -230,7 +230,7 @@ class Updates(CommandTest):
         eventually("the schedule has ended", lambda: self.schedules.get(self.name).ended)
         hook = mock.Mock(side_effect=lambda task: task.with_options({"fair_key": "hooked"}))
 
-        with mock.patch.object(_hooks, "before", (hook,)):
+        with mock.patch.object(_hooks.before, "all", (hook,)):
             self.assertEqual((self.update().ended, hook.call_count), ("max_failures", 0))
             self.assertEqual(self.update(task=digest()).ended, "max_failures")
             restarted = self.update(task=digest("ada"), expression="@yearly")
