@@ -95,8 +95,12 @@ class Attempt(Handler):
 
     def run(self, task: Task[..., Any, Any], loop: AsyncThread | None = None) -> Outcome:
         """Run a sync handler in this thread."""
-        middleware = (*self._for_django(_django.connections), *_hooks.around.all, *self.middleware)
-        around_await = self._for_django(_django.async_connections)
+        middleware = (*_hooks.around.all, *self.middleware)
+        around_await: Sequence[Middleware] = ()
+        if self._manages_django():
+            middleware = (_django.connections, *middleware)
+            around_await = (_django.async_connections,)
+
         target = Target()
         try:
             self.target = target
@@ -112,7 +116,9 @@ class Attempt(Handler):
         """Run an async handler on this event loop."""
 
         async def handle() -> Outcome:
-            middleware = (*self._for_django(_django.async_connections), *_hooks.around.all, *self.middleware)
+            middleware = (*_hooks.around.all, *self.middleware)
+            if self._manages_django():
+                middleware = (_django.async_connections, *middleware)
             try:
                 return await outcome.run_async(task, self.running, middleware)
             finally:
@@ -134,9 +140,9 @@ class Attempt(Handler):
             target.close()
             self.control.stopping.tell_stop = None
 
-    def _for_django(self, middleware: Middleware) -> list[Middleware]:
-        """Manage connections only in a worker. Elsewhere they belong to the caller, which may be in a transaction."""
-        return [middleware] if _django.in_use() and not self.store.simulated else []
+    def _manages_django(self) -> bool:
+        """Report whether to manage Django's connections. Outside a worker they belong to the caller, and to its transaction."""
+        return _django.in_use() and not self.store.simulated
 
     def _prepare(self, task: Task[..., Any, Any]) -> Outcome | None:
         """Decrypt the payload, and complete the parents' results. Return an outcome if the handler must not run."""

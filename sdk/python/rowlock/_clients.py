@@ -36,6 +36,8 @@ class Clients(Generic[C]):
 
     def default(self) -> C:
         """Return the default client, which is created on first use."""
+        if (client := self._default) is not None:  # every enqueue asks, and the lock costs two system calls
+            return client
         with self._lock:
             if self._default is None:
                 self._default = self._create_default()

@@ -90,11 +90,10 @@ class Keyring:
 
     def encode(self, subject: str, data: bytes) -> bytes:
         """Encrypt with the first key."""
-        keys = self._fresh()
-        if not keys:
+        if not self.path:  # a file has at least one key
             return data
 
-        key_id, secret = next(iter(keys.items()))
+        key_id, secret = next(iter(self._fresh().items()))
         header = _ENCRYPTED + key_id
         nonce = os.urandom(_xchacha.NONCE_SIZE)
         return header + nonce + _xchacha.encrypt(secret, nonce, data, header + subject.encode())

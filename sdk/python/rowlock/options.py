@@ -269,7 +269,11 @@ def check(options: Mapping[str, Any]) -> None:
     """Raise InvalidError for an unknown option."""
     for name in options:
         if name not in _NAMES:
-            raise InvalidError(f"a task has no option {name!r}{_options.celery_advice(name) or _options.suggestion(name, _NAMES)}")
+            raise _unknown_option(name)
+
+
+def _unknown_option(name: str) -> InvalidError:
+    return InvalidError(f"a task has no option {name!r}{_options.celery_advice(name) or _options.suggestion(name, _NAMES)}")
 
 
 @dataclass(frozen=True)
@@ -303,10 +307,11 @@ class NewTask:
 
     def message(self, codec: Codec) -> dict[str, Any]:
         """Return the task in the format of the API."""
-        check(self.options)
         message: dict[str, Any] = {"kind": self.kind, "queue": "default"}
         dependencies = []
         for name, value in self.options.items():
+            if name not in _NAMES:
+                raise _unknown_option(name)
             if value is None:
                 continue
             if name in _PARENTS:
@@ -322,8 +327,8 @@ class NewTask:
             message["dependencies"] = dependencies
         if message.get("unique_key"):
             message |= _former_kinds.field(self._origin.aliases)
-        if data := self.data():
-            message["payload"] = b64encode(codec.encode(f"payload:{self.kind}", data)).decode()
+        if self._data:
+            message["payload"] = b64encode(codec.encode(f"payload:{self.kind}", self._data)).decode()
         return message
 
     def _ordered_fields(self, key: object) -> dict[str, Any]:

@@ -81,8 +81,11 @@ def run(
     observed = _trace.begin(running)
     try:
         end = _NO_RESULT  # if a middleware suppresses an exception
-        with ExitStack() as stack:
-            _middleware.enter(stack, middleware, running, loop)
+        if middleware:
+            with ExitStack() as stack:
+                _middleware.enter(stack, middleware, running, loop)
+                end = _call(task, running, loop, around_await)
+        else:  # an empty stack would cost more than a quick handler
             end = _call(task, running, loop, around_await)
     except BaseException as e:  # sys.exit in a handler ends its attempt, not the worker
         end = failed(running, e)

@@ -147,35 +147,42 @@ class Signature:
         if self._extra:
             types = {name: types.get(name) or resolved.extra or Type(Any) for name in arguments}
 
-        def attempt(data: bytes, marks: MarksByName) -> Trial:
-            data = layout.with_marks(data, marks)
-            received = self._read_as_scheduled(data.decode(), resolved)
-            differences = {
-                name: compare.difference(name, value, received[name], types[name].hint)
-                if name in received
-                else Difference(Effect.LOST, f"{name} would be lost")
-                for name, value in arguments.items()
-            }
-            return Trial(data, marks, received, differences)
-
-        note = f" (not defined at run time: {', '.join(sorted(resolved.missing))})" if resolved.missing else ""
         try:
             if resolved.whole and not self._required and dumps(payload) == b"{}":
                 payload = arguments  # an empty payload would select the default
             elif payload is None and hints.NoneType not in hints.members(types[resolved.whole].hint):
                 payload = {}  # the handler receives an object with default values
-            if all(type(value) in types[name].unchanged for name, value in arguments.items()):
+            if _are_unchanged(arguments, types):
                 return payload, dumps(payload)
-            markable = {name: value for name, value in arguments.items() if not types[name].takes_json}
-            trial = best_encoding(payload, attempt, markable)
-            for name, difference in trial.differences.items():
-                if difference.effect > (Effect.EQUAL if name in markable else Effect.CHANGED):
-                    raise ValueError(difference.message)
+            trial = self._best_encoding(payload, arguments, types, resolved)
         except (TypeError, ValueError, RuntimeError) as e:
+            note = f" (not defined at run time: {', '.join(sorted(resolved.missing))})" if resolved.missing else ""
             raise InvalidError(f"cannot enqueue {self._kind}: {orm.advise(payload, e)}{note}") from None
         if trial.marks and payload is arguments:  # an enqueue hook may build a new task from the payload
             payload = arguments | {layout.TYPES: trial.marks}
         return payload, trial.data
+
+    def _best_encoding(self, payload: Any, arguments: dict[str, Any], types: dict[str, Type], resolved: _Resolved) -> Trial:
+        """Return the encoding from which a worker gets the same arguments back, or raise ValueError."""
+
+        def attempt(data: bytes, marks: MarksByName) -> Trial:
+            data = layout.with_marks(data, marks)
+            received = self._read_as_scheduled(data.decode(), resolved)
+            differences = {}
+            for name, value in arguments.items():
+                if name in received:
+                    differences[name] = compare.difference(name, value, received[name], types[name].hint)
+                else:
+                    differences[name] = Difference(Effect.LOST, f"{name} would be lost")
+            return Trial(data, marks, received, differences)
+
+        markable = {name: value for name, value in arguments.items() if not types[name].takes_json}
+        trial = best_encoding(payload, attempt, markable)
+        for name, difference in trial.differences.items():
+            tolerated = Effect.EQUAL if name in markable else Effect.CHANGED
+            if difference.effect > tolerated:
+                raise ValueError(difference.message)
+        return trial
 
     def _read_as_scheduled(self, text: str, resolved: _Resolved) -> dict[str, Any]:
         """Read a payload with sample values for the placeholders of a schedule, or else as it is."""
@@ -350,6 +357,14 @@ class Signature:
             if name not in arguments:
                 raise ValueError(f"argument {name} is missing")
         return arguments
+
+
+def _are_unchanged(arguments: dict[str, Any], types: dict[str, Type]) -> bool:
+    """Report whether all arguments are scalars that arrive as they are, which needs no trial."""
+    for name, value in arguments.items():  # noqa: SIM110 (every enqueue calls this, and a generator is slower)
+        if type(value) not in types[name].unchanged:
+            return False
+    return True
 
 
 def _encode_unchecked(value: Any, hint: Any) -> Encoded:

@@ -54,6 +54,8 @@ def _encode(running: RunningTask, end: Outcome, codec: Codec) -> Report:
 
 
 def _completion(running: RunningTask, end: Outcome, codec: Codec) -> Report:
+    if not end.result:
+        return Report(end, {"completed": ""})
     if end.result_types and _level.of_lease(control(running).lease) < _level.RESULT_TYPES:
         end = dataclasses.replace(end, result_types=b"")
     end = encode_result(running, codec, end)

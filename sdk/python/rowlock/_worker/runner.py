@@ -123,15 +123,16 @@ class Runner:
         self._attempts[token] = attempt
 
         state = attempt.connect(message, message.get("timeout_at", math.inf))
-        state.worker.note = partial(self._progress, token)
-        state.worker.expects_deploys = self._app.expects_deploys
-        state.worker.concurrency = self._app.concurrency
-        state.worker.new_context = self._new_context
+        link = state.worker
+        link.note = partial(self._progress, token)
+        link.expects_deploys = self._app.expects_deploys
+        link.concurrency = self._app.concurrency
+        link.new_context = self._new_context
         if self._output is not None:
-            state.worker.out = partial(self._output.write, running)
+            link.out = partial(self._output.write, running)
         if self._streams is not None:
-            state.worker.open_stream = self._streams.opener(running)
-        state.worker.note_step = self._board.note
+            link.open_stream = self._streams.opener(running)
+        link.note_step = self._board.note
         if (on_failure := self._app.on_failure) is not None:
             state.retrying.on_step_retry += (lambda error, _: on_failure(running, error),)
         self._new.append(attempt)
@@ -238,10 +239,11 @@ class Runner:
             end = Outcome("released")  # at a shutdown; even if it has caught the exception, its work is incomplete
 
         result = report.of(running, end, self._app.client.codec)
-        try:
-            self._log(running, result)
-        except Exception:  # a broken log filter must not lose the outcome
-            traceback.print_exc()
+        if result.end.state != "completed":
+            try:
+                self._log(running, result)
+            except Exception:  # a broken log filter must not lose the outcome
+                traceback.print_exc()
 
         message = {"task_id": running.id, "token": str(running.token), **result.fields}
         if journal := journal_of(running):
