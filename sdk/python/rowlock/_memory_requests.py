@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timezone
@@ -16,7 +17,8 @@ from rowlock.errors import seconds
 # backoff are only stored. So is cost, because it enforces no rates.
 _NEW_TASK = """queue kind payload priority delay_seconds run_at max_attempts max_worker_deaths timeout_seconds ttl_seconds
     unique_key unique_mode unique_window_seconds debounce_max_seconds fair_key labels trace_context backoff dependencies
-    on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure give_up_after_seconds cost"""
+    on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure give_up_after_seconds cost
+    former_kinds"""
 
 _NESTED = dict.fromkeys(("tasks", "start", "child", "task", *CALLBACKS), _NEW_TASK) | {
     "backoff": "initial_seconds maximum_seconds multiplier delays_seconds",
@@ -38,9 +40,14 @@ SCHEDULE = """spec task workflow batch overlap paused dry_run misfire history_ti
 _MONTHS = "january february march april may june july august september october november december".split()
 _DAYS = "sunday monday tuesday wednesday thursday friday saturday".split()
 _CRON_FIELDS: tuple[tuple[int, int, Sequence[str], str], ...] = (
-    (0, 59, (), ""), (0, 59, (), ""), (0, 23, (), ""), (1, 31, (), r"lw?|l-0*([12]?[1-9]|[123]0)|0*([12]?[1-9]|[123]0|31)w"),
-    (1, 12, _MONTHS, ""), (0, 7, _DAYS, r"[0-7](#[1-5l]|l)"), (1970, 2199, (), ""),
-)  # fmt: skip
+    (0, 59, (), ""),
+    (0, 59, (), ""),
+    (0, 23, (), ""),
+    (1, 31, (), r"lw?|l-0*([12]?[1-9]|[123]0)|0*([12]?[1-9]|[123]0|31)w"),
+    (1, 12, _MONTHS, ""),
+    (0, 7, _DAYS, r"[0-7](#[1-5l]|l)"),
+    (1970, 2199, (), ""),
+)
 
 
 def unsupported(what: str) -> NotImplementedError:
@@ -77,9 +84,12 @@ def zones() -> dict[str, str]:
 def validate_schedule(name: str, schedule: Mapping[str, Any], may_skip: bool) -> bool:
     """Raise InvalidError for the rules that only a schedule has. Return whether it is skipped because it has ended."""
     check_value("schedule_name", name)
-    spec, misfire = schedule["spec"], schedule.get("misfire", {})
-    lines, zone = re.split(r"\s*\n\s*", spec["expression"].strip()), spec.get("time_zone", "").strip().replace(" ", "_").lower()
-    start, now = time_of(spec.get("start_at", "1970-01-01T00:00:00Z")), datetime.now(timezone.utc)
+    spec = schedule["spec"]
+    misfire = schedule.get("misfire", {})
+    lines = re.split(r"\s*\n\s*", spec["expression"].strip())
+    zone = spec.get("time_zone", "").strip().replace(" ", "_").lower()
+    start = time_of(spec.get("start_at", "1970-01-01T00:00:00Z"))
+    now = datetime.now(timezone.utc)
     ended = "end_at" in spec and time_of(spec["end_at"]) < max(start, now)
     enforce(
         (not all(map(_may_be_cron, lines)), f"{spec['expression']!r} is not a valid schedule"),
@@ -117,12 +127,31 @@ def _is_cron_item(item: str, low: int, high: int, names: Sequence[str], special:
         return True
     if not (parts := re.fullmatch(rf"(?:[*{'?' * bool(special)}]|(\d+)(?:-(\d+))?)(?:/(\d+))?", item)):
         return False
-    first, last, step = int(parts[1] or low), int(parts[2] or high), int(parts[3] or 1)
+    first = int(parts[1] or low)
+    last = int(parts[2] or high)
+    step = int(parts[3] or 1)
     count = last - first + 1 + (first > last) * (len(names) or high - low + 1)  # a range may wrap around
     return low <= min(first, last) and max(first, last) <= high and step >= 1 and (step <= max(count, 1) or low == 1970)
 
 
-def kinds_of(body: dict[str, Any]) -> list[str]:
-    """Return the sorted kinds of the tasks that a request enqueues, now or as callbacks."""
+def new_tasks_of(body: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the tasks that a request enqueues, now or as callbacks."""
     single = (body.get(field) for field in ("start", *CALLBACKS))
-    return sorted(str(task.get("kind", "")) for task in (*body.get("tasks", ()), *single) if isinstance(task, dict))
+    return [task for task in (*body.get("tasks", ()), *single) if isinstance(task, dict)]
+
+
+def kinds_of(task: Mapping[str, Any]) -> list[str]:
+    """Return the kinds that count as a new task's own: its kind, and then its former kinds."""
+    return [str(task.get("kind", "")), *task.get("former_kinds", ())]
+
+
+def may_repeat(tasks: Sequence[Mapping[str, Any]], recorded: Sequence[str]) -> bool:
+    """Report whether a request may repeat one with the recorded kinds. Each of its kinds may have had a former name there."""
+    if not tasks or not recorded:
+        return True
+    names = {kinds[0]: [kind for kind in kinds if kind in recorded] for kinds in map(kinds_of, tasks)}
+    for choice in itertools.product(*names.values()):
+        renamed = dict(zip(names, choice, strict=True))
+        if sorted(renamed[kinds_of(task)[0]] for task in tasks) == sorted(recorded):
+            return True
+    return False

@@ -8,18 +8,28 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from typing import Any
 
-from rowlock import errors, keyring, options, records
+from rowlock import _former_kinds, errors, keyring, options, records
 from rowlock._api import owner_of
 from rowlock._http import Message
+from rowlock._origin import NO_ORIGIN, origin_of
 from rowlock.options import NewTask
 from rowlock.records import ScheduleInfo
 
 _FIELDS = {
-    "in_zone": "spec.time_zone", "with_jitter": "spec.jitter_seconds", "starting_at": "spec.start_at", "ending_at": "spec.end_at",
-    "on_misfire": "misfire.policy", "catch_up": "misfire.catch_up_ticks", "misfire_grace": "misfire.grace_seconds",
-    "on_overlap": "overlap", "keep_ticks": "history_ticks", "end_after_runs": "max_runs", "end_after_failures": "max_failures",
-    "succeed_within": "deadline_seconds", "start_paused": "paused",
-}  # fmt: skip
+    "in_zone": "spec.time_zone",
+    "with_jitter": "spec.jitter_seconds",
+    "starting_at": "spec.start_at",
+    "ending_at": "spec.end_at",
+    "on_misfire": "misfire.policy",
+    "catch_up": "misfire.catch_up_ticks",
+    "misfire_grace": "misfire.grace_seconds",
+    "on_overlap": "overlap",
+    "keep_ticks": "history_ticks",
+    "end_after_runs": "max_runs",
+    "end_after_failures": "max_failures",
+    "succeed_within": "deadline_seconds",
+    "start_paused": "paused",
+}
 """The fields of a definition, by option."""
 
 _TYPES_LABEL = "rowlock.types"
@@ -84,6 +94,10 @@ def merge_task(stored: Message, task: NewTask, codec: keyring.Codec) -> Message:
     if task.kind != stored["kind"]:
         stored = stored | {"labels": {name: value for name, value in _labels(stored).items() if not name.startswith(_TYPES_LABEL)}}
     changed = with_task_options(stored, options.without_none(task.options))
+    if task.kind != stored["kind"] or origin_of(task) is not NO_ORIGIN:  # otherwise, the caller says nothing of aliases
+        changed.pop(_former_kinds.FIELD, None)
+    if changed.get("unique_key"):
+        changed |= _former_kinds.field(origin_of(task).aliases)
     return changed | {"kind": task.kind, "payload": message.get("payload", "")}
 
 
@@ -130,7 +144,8 @@ def keep_encoding(codec: keyring.Codec, definition: Message, stored: Message) ->
 
 def _same_payload(codec: keyring.Codec, new: Message, old: Message) -> bool:
     """Report whether two tasks have the same payload before encoding, and the same encryption key."""
-    a, b = b64decode(new.get("payload") or ""), b64decode(old.get("payload") or "")
+    a = b64decode(new.get("payload") or "")
+    b = b64decode(old.get("payload") or "")
     if not a or not b or new["kind"] != old.get("kind") or keyring.header_of(a) != keyring.header_of(b):
         return False
     try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from rowlock import Client, outcome
+from rowlock import Client, _error_text
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
 from tests.test_failure_handlers import keyring
@@ -40,6 +40,8 @@ class Secrets(CommandTest):
         tasks = {kind: receipt.wait(LONGEST) for kind, receipt in receipts.items()}
 
         self.assertEqual({kind: tasks[kind].errors[-1].message for kind in STORED}, STORED)
+        for kind in ("unexpected", "awaited", "caused", "passed", "mistyped"):
+            self.assertIn(MARKER, tasks[kind].errors[-1].detail)
         for kind in STORED:
             eventually(f"the full error of {kind} in its output", lambda kind=kind: MARKER in client.output(tasks[kind].id))
         self.assertEqual((self.directory / "caught").read_text(), f"KeyError '{MARKER}'\n" * 2)
@@ -62,8 +64,8 @@ class Secrets(CommandTest):
 
     def test_django_keeps_the_path_of_the_class(self) -> None:
         error = KeyError(MARKER)
-        vars(error)[outcome.CLASS_PATH] = "builtins.KeyError"
-        self.assertEqual(outcome.disclose(error), "builtins.KeyError")
+        vars(error)[_error_text.CLASS_PATH] = "builtins.KeyError"
+        self.assertEqual(_error_text.disclose(error), "builtins.KeyError")
 
     def test_combined_call_with_keys(self) -> None:
         self.worker("--processes", "0", "--concurrency", "2", target="tests.secret_tasks", ROWLOCK_PAYLOAD_KEYS=keyring(self).path)

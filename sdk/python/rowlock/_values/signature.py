@@ -21,10 +21,11 @@ from contextlib import suppress
 from typing import Any
 
 from rowlock._disclosure import quoting
-from rowlock._values import compare, fallback, hints, layout, orm, stored
+from rowlock._values import compare, fallback, hints, layout, orm, results, stored
 from rowlock._values.compare import Difference, Effect
-from rowlock._values.encode import DROPPED, KeyCollision, dumps, dumps_distinct, parse_distinct
+from rowlock._values.encode import DROPPED, KeyCollision, dumps, is_plain, parse_distinct
 from rowlock._values.once import Warnings
+from rowlock._values.stored import Encoded
 from rowlock._values.typed import MarksByName, NilType, Trial, Type, best_encoding, is_record
 from rowlock.errors import InvalidError
 
@@ -37,7 +38,8 @@ class _Resolved:
     """The types of a function's parameters and result."""
 
     def __init__(self, fn: Any, supplied: Collection[str]) -> None:
-        signature, inner = _without(hints.signature_of(fn), supplied), inspect.unwrap(fn)
+        signature = _without(hints.signature_of(fn), supplied)
+        inner = inspect.unwrap(fn)
         self.namespace: dict[str, Any] = getattr(inner, "__globals__", {})
         self.missing: set[str] = set()
         local = {p.__name__: p for p in getattr(inner, "__type_params__", ())}
@@ -58,9 +60,10 @@ class _Resolved:
             if len(signature.parameters) == 1 and is_record(hint) and not is_union:
                 self.whole = name
         self.result = Type(hints.resolve(signature.return_annotation, self.namespace, self.missing, local))
-        self.receipt_hint = self.result.hint
-        if not (self.result.is_any or self.result.hint is bytes or fallback.annotations_of(fn)):
-            self.receipt_hint = typing.Annotated[self.result.hint, fallback.UNCHECKED]
+        is_checked = self.result.is_any or self.result.hint is bytes or fallback.annotations_of(fn)
+        self.for_receipts = results.OfFunction(
+            self.result.hint if is_checked else typing.Annotated[self.result.hint, fallback.UNCHECKED]
+        )
 
     @functools.cached_property
     def with_nil(self) -> _Resolved:
@@ -75,7 +78,10 @@ class Signature:
     """The payload format of a function: an object of arguments by name, or the only argument if that is an object itself."""
 
     def __init__(self, fn: Callable[..., Any], kind: str, supplied: Collection[str] = (), ignores_unknown: bool = False) -> None:
-        self._fn, self._kind, self._supplied, self._ignores_unknown = fn, kind, supplied, ignores_unknown
+        self._fn = fn
+        self._kind = kind
+        self._supplied = supplied
+        self._ignores_unknown = ignores_unknown
         declared = hints.signature_of(fn)
         if unknown := [name for name in supplied if name not in declared.parameters]:
             raise InvalidError(f"task {kind} has no parameter {unknown[0]!r}, which is listed in supplied")
@@ -107,9 +113,9 @@ class Signature:
         return self._resolve().result.hint
 
     @property
-    def receipt_hint(self) -> Any:
+    def for_receipts(self) -> results.OfFunction:
         """The type with which a receipt reads the result."""
-        return self._resolve().receipt_hint
+        return self._resolve().for_receipts
 
     def never_sent_by(self, sender: Signature) -> list[str]:
         """Return the required parameters that no call of `sender` provides, as far as the two signatures show."""
@@ -121,7 +127,8 @@ class Signature:
     def _may_be_record(self) -> bool:
         """Report whether the primary parameter is a model, or has an annotation that cannot be evaluated yet."""
         resolved = _Resolved(self._fn, self._supplied)  # not kept, because the function's module may still be loading
-        type_, parameter = resolved.types[self._primary], self._signature.parameters[self._primary]
+        type_ = resolved.types[self._primary]
+        parameter = self._signature.parameters[self._primary]
         return type_.has_record or bool(resolved.missing) or (type_.is_any and parameter.annotation is not parameter.empty)
 
     def encode(self, args: Any, kwargs: Any) -> tuple[Any, bytes]:
@@ -140,35 +147,42 @@ class Signature:
         if self._extra:
             types = {name: types.get(name) or resolved.extra or Type(Any) for name in arguments}
 
-        def attempt(data: bytes, marks: MarksByName) -> Trial:
-            data = layout.with_marks(data, marks)
-            received = self._read_as_scheduled(data.decode(), resolved)
-            differences = {
-                name: compare.difference(name, value, received[name], types[name].hint)
-                if name in received
-                else Difference(Effect.LOST, f"{name} would be lost")
-                for name, value in arguments.items()
-            }
-            return Trial(data, marks, received, differences)
-
-        note = f" (not defined at run time: {', '.join(sorted(resolved.missing))})" if resolved.missing else ""
         try:
             if resolved.whole and not self._required and dumps(payload) == b"{}":
                 payload = arguments  # an empty payload would select the default
             elif payload is None and hints.NoneType not in hints.members(types[resolved.whole].hint):
                 payload = {}  # the handler receives an object with default values
-            if all(type(value) in types[name].unchanged for name, value in arguments.items()):
+            if _are_unchanged(arguments, types):
                 return payload, dumps(payload)
-            markable = {name: value for name, value in arguments.items() if not types[name].takes_json}
-            trial = best_encoding(payload, attempt, markable)
-            for name, difference in trial.differences.items():
-                if difference.effect > (Effect.EQUAL if name in markable else Effect.CHANGED):
-                    raise ValueError(difference.message)
+            trial = self._best_encoding(payload, arguments, types, resolved)
         except (TypeError, ValueError, RuntimeError) as e:
+            note = f" (not defined at run time: {', '.join(sorted(resolved.missing))})" if resolved.missing else ""
             raise InvalidError(f"cannot enqueue {self._kind}: {orm.advise(payload, e)}{note}") from None
         if trial.marks and payload is arguments:  # an enqueue hook may build a new task from the payload
             payload = arguments | {layout.TYPES: trial.marks}
         return payload, trial.data
+
+    def _best_encoding(self, payload: Any, arguments: dict[str, Any], types: dict[str, Type], resolved: _Resolved) -> Trial:
+        """Return the encoding from which a worker gets the same arguments back, or raise ValueError."""
+
+        def attempt(data: bytes, marks: MarksByName) -> Trial:
+            data = layout.with_marks(data, marks)
+            received = self._read_as_scheduled(data.decode(), resolved)
+            differences = {}
+            for name, value in arguments.items():
+                if name in received:
+                    differences[name] = compare.difference(name, value, received[name], types[name].hint)
+                else:
+                    differences[name] = Difference(Effect.LOST, f"{name} would be lost")
+            return Trial(data, marks, received, differences)
+
+        markable = {name: value for name, value in arguments.items() if not types[name].takes_json}
+        trial = best_encoding(payload, attempt, markable)
+        for name, difference in trial.differences.items():
+            tolerated = Effect.EQUAL if name in markable else Effect.CHANGED
+            if difference.effect > tolerated:
+                raise ValueError(difference.message)
+        return trial
 
     def _read_as_scheduled(self, text: str, resolved: _Resolved) -> dict[str, Any]:
         """Read a payload with sample values for the placeholders of a schedule, or else as it is."""
@@ -183,32 +197,41 @@ class Signature:
             return dict(zip(self._names, (*args, *kwargs.values()), strict=True))
         return self._signature.bind(*args, **kwargs).arguments
 
-    def encode_result(self, value: Any, has_keys: Callable[[], bool] = bool) -> bytes:
-        """Return a result as JSON. A result that its annotation would change is only logged, because the task has already run."""
+    def encode_result(self, value: Any, has_keys: Callable[[], bool] = bool) -> Encoded:
+        """Return a result as JSON, with its types. One that would still change is only logged, because the task has already run."""
         try:
             orm.load(value)
         except orm.NotLoaded as e:
             return self._drop(f"{e}: return its primary key, or refresh it before its session is closed")
+
+        result = self._resolve().result
         try:
-            return self._encode_result(value, self._resolve().result, has_keys)
+            if result.is_any or type(value) in result.unchanged:
+                return _encode_unchecked(value, result.hint)
+            return self._encode_annotated(value, result.hint, has_keys)
         except KeyCollision as e:
             return self._drop(str(e))
 
-    def _drop(self, why: str) -> bytes:
+    def _drop(self, why: str) -> Encoded:
         self._warnings.warn("dropped", f"the result of {self._kind} is dropped: {why}")
-        return DROPPED
+        return Encoded(DROPPED)
 
-    def _encode_result(self, value: Any, result: Type, has_keys: Callable[[], bool]) -> bytes:
-        if result.is_any or type(value) in result.unchanged:
-            return dumps_distinct(value)
+    def _encode_annotated(self, value: Any, hint: Any, has_keys: Callable[[], bool]) -> Encoded:
+        """Choose the JSON without regard to the types, because some readers do not get those."""
         try:
-            (data, _), difference = stored.encode_json("result", value, result.hint, with_types=False)
+            encoded, difference = stored.encode_json("result", value, hint, with_types=False)
         except Exception as e:  # including those of the program's own validators
-            data, difference = dumps(value), Difference(Effect.LOST, str(e))
+            encoded = Encoded(dumps(value))
+            difference = Difference(Effect.LOST, str(e))
         if difference.effect > Effect.EQUAL:
-            parse_distinct(data)
+            parse_distinct(encoded.data)
+
+        if difference.effect and (found := results.types_of(value, hint, encoded.data)):
+            types, difference = found
+            encoded = Encoded(encoded.data, types)
+        if difference.effect > Effect.EQUAL:
             self._warnings.warn("return", f"the result of {self._kind} does not match its annotation", difference.message, has_keys)
-        return data
+        return encoded
 
     def decode(self, payload: bytes, sender: Signature | None = None) -> inspect.BoundArguments:
         """Return the arguments in a payload. Raise Permanent if it is invalid, or else `UnknownArgument`.
@@ -319,7 +342,8 @@ class Signature:
         return name not in fields or is_same_model or not layout.accepts(own, fields[name])
 
     def _read_named(self, value: dict[str, Any], resolved: _Resolved, marks: MarksByName) -> dict[str, Any]:
-        types, arguments = resolved.types, {}
+        types = resolved.types
+        arguments = {}
         if resolved.extra is None and not value.keys() <= types.keys():
             if not self._ignores_unknown:
                 raise UnknownArgument(f"{self._kind} has no argument {', '.join(sorted(value.keys() - types.keys()))}")
@@ -335,13 +359,32 @@ class Signature:
         return arguments
 
 
+def _are_unchanged(arguments: dict[str, Any], types: dict[str, Type]) -> bool:
+    """Report whether all arguments are scalars that arrive as they are, which needs no trial."""
+    for name, value in arguments.items():  # noqa: SIM110 (every enqueue calls this, and a generator is slower)
+        if type(value) not in types[name].unchanged:
+            return False
+    return True
+
+
+def _encode_unchecked(value: Any, hint: Any) -> Encoded:
+    """Encode a result that its annotation, if any, cannot refuse."""
+    data = dumps(value)
+    if is_plain(value):
+        return Encoded(data)
+    parse_distinct(data)
+    found = results.types_of(value, hint, data)
+    return Encoded(data, found[0] if found else b"")
+
+
 def _without(signature: inspect.Signature, names: Collection[str]) -> inspect.Signature:
     return signature.replace(parameters=[p for p in signature.parameters.values() if p.name not in names])
 
 
 def _by_keyword_after(signature: inspect.Signature, supplied: Collection[str]) -> inspect.Signature:
     """Make the parameters from the first supplied one on keyword-only, so that a decorator can pass its own either way."""
-    parameters, follows = [], False
+    parameters = []
+    follows = False
     for p in signature.parameters.values():
         follows |= p.name in supplied
         if p.kind is not p.VAR_POSITIONAL:

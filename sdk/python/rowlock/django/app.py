@@ -4,7 +4,7 @@ import django
 from django.apps import apps
 
 from rowlock._handlers import queues_of
-from rowlock._hosting import hosting
+from rowlock._worker.hosting import hosting
 from rowlock.django import autodiscover
 from rowlock.errors import InvalidError
 from rowlock.worker import Worker
@@ -13,7 +13,8 @@ from rowlock.worker import Worker
 def _make_worker() -> Worker:
     if not apps.ready:
         django.setup()
-    tasks, queues = autodiscover(), set()
+    tasks = autodiscover()
+    queues = set()
     if django.VERSION >= (6, 0):
         from django.tasks import task_backends
 
