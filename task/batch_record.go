@@ -3,6 +3,7 @@ package task
 import (
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/container"
 	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
@@ -39,6 +40,12 @@ var batchRecords = recordKind{
 		func(m *Machine) map[ID]*batch { return m.batches.byID },
 		(*batch).rewind,
 	),
+	shrink: func(m *Machine, s *container.Shrinker) {
+		container.ShrinkMap(s, &m.batches.byID)
+		container.ShrinkMap(s, &m.batches.byCallback)
+		container.ShrinkSlice(s, &m.batches.order)
+		container.ShrinkSlice(s, &m.batches.finished.heap)
+	},
 	checks: []func(*checker){
 		(*checker).batches,
 		(*checker).batchEviction,

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/rowlock/rowlock/task/internal/container"
 	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
@@ -39,6 +40,10 @@ var breakerRecords = recordKind{
 			return slices.Collect(maps.Keys(m.breakers.byStored))
 		},
 		correctRecord: func(m *Machine, key uniqueKey) { m.breakers.rewind(m, key) },
+	},
+	shrink: func(m *Machine, s *container.Shrinker) {
+		container.ShrinkMap(s, &m.breakers.byStored)
+		container.ShrinkSlice(s, &m.breakers.due)
 	},
 	checks: []func(*checker){(*checker).breakers},
 }

@@ -399,7 +399,7 @@ func (c *checker) summaryIndex() {
 	index := &m.summaryIndex
 	counted := make([]cohort, index.cohorts.Top())
 	c.each(func(slot slot, rec *record) {
-		if int(slot>>summaryBits) >= len(index.marks) {
+		if chunk := int(slot >> summaryBits); chunk >= len(index.marks) || index.marks[chunk] == nil {
 			c.report("census", rec.id, "it is missing from the index")
 			return
 		}

@@ -105,6 +105,9 @@ func TestCheckDetectsCorruption(t *testing.T) {
 			m.index.Remove(id)
 			m.index.Put(id, m.index.Get(m.firstIn(Running).id))
 		}},
+		"a leaked item":               {"leaks", func(m *Machine) { m.arena.Put([]byte("x")) }},
+		"a leaked stage":              {"leaks", func(m *Machine) { m.newStage(&queue{}, stageKey{}, nil) }},
+		"a leaked fair key":           {"leaks", func(m *Machine) { m.fairKeys.Add(&fairKey{at: queueKey{queue: 1}}) }},
 		"another's record":            {"index", func(m *Machine) { m.firstIn(Pending).id++ }},
 		"live tasks":                  {"tasks", func(m *Machine) { m.tasks.Alloc() }},
 		"memory":                      {"tasks", func(m *Machine) { m.resident++ }},

@@ -251,6 +251,7 @@ func (m *Machine) Freeze() {
 	m.freezeRemovals()
 	m.freezeHistory()
 	dirty.beginGeneration()
+	m.observeTables()
 }
 
 // freezeRemovals passes the removed tasks to the new checkpoint. There may be millions, so they are

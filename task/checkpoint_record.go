@@ -85,6 +85,7 @@ func (d *dirtySet) markUnique(key uniqueKey) { d.markKey(KindUnique, key) }
 // repeated calls finish under any load. Prepare reports whether at most n records remain. It needs
 // the write lock, which may be released between calls.
 func (m *Machine) Prepare(n int) bool {
+	m.observeTables()
 	d := &m.dirty
 	growth := max(m.unprepared()-d.unprepared, 0)
 	for range n + growth {

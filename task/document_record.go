@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/container"
 	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
@@ -15,6 +16,9 @@ var documentRecords = recordKind{
 	load:   func(l *Loader, key, value []byte) error { return l.m.documents.load(key, value) },
 	encode: encodeDocument,
 	hashes: func(m *Machine) *hashSum { return &m.documents.hashes },
+	shrink: func(m *Machine, s *container.Shrinker) {
+		container.ShrinkMap(s, &m.documents.byKey)
+	},
 	checks: []func(*checker){(*checker).documents, (*checker).quotas},
 }
 

@@ -62,9 +62,9 @@ const (
 	deadHolderFootprint      = 40
 	alarmFootprint           = 48
 	scheduleFootprint        = 640
-	ledgerFootprint          = 320 // per block
-	runFootprint             = 64  // per recorded run
-	queueFootprint           = 2048
+	ledgerFootprint          = 320  // per block
+	runFootprint             = 64   // per recorded run
+	queueFootprint           = 2816 // with its default stage, but without the fair key of its tasks that have none
 	sessionFootprint         = 1024
 	servedFootprint          = 96 // per queue of a session
 	kindSetFootprint         = 40 // per kind in a session's kindSet
@@ -77,8 +77,8 @@ const (
 func liveTaskFootprint(m *Machine) int {
 	keys := max(m.fairKeys.Live()-m.fairKeys.controlled, 0)
 	dispatch := keys*fairKeyFootprint + m.singletons.Live()*singletonFootprint + m.tree.Live()*nodeFootprint
-	stages := max(len(m.stages.all)-len(m.stages.free), m.requirements.Live())
-	kinds := min(m.kinds.Live(), m.tasks.shapes.Live()) // any further kinds are referenced only by events
+	stages := max(m.stages.live()-len(m.queueNames), m.requirements.Live()) // the default stage is part of its queue
+	kinds := min(m.kinds.Live(), m.tasks.shapes.Live())                     // any further kinds are referenced only by events
 	return int(m.tasks.Live())*taskFootprint + m.tasks.cold.total + m.meter.footprint() +
 		m.tasks.shapes.Live()*shapeFootprint + kinds*(kindFootprint+cohortFootprint) +
 		m.dispatchKeys.bytes + max(dispatch, m.dispatchKeys.Live()*laneFootprint) + stages*stageFootprint +
@@ -143,12 +143,29 @@ func (u *coldUsage) add(queue uint32, cold memory.Ref, sign int) {
 	u.total += n
 }
 
-// queueBytes counts memory by queue number. The number 0 stands for tasks that are being created.
-type queueBytes []int
+// queueBytes counts memory by queue number, in pages that are allocated on first use. The number 0
+// stands for tasks that are being created.
+type queueBytes []*[queuesPerPage]int
+
+const queuesPerPage = 64
 
 func (b *queueBytes) add(queue uint32, n int) {
-	for int(queue) >= len(*b) {
-		*b = append(*b, 0)
+	page := int(queue / queuesPerPage)
+	for page >= len(*b) {
+		*b = append(*b, nil)
 	}
-	(*b)[queue] += n
+	if (*b)[page] == nil {
+		(*b)[page] = new([queuesPerPage]int)
+	}
+	(*b)[page][queue%queuesPerPage] += n
+}
+
+// trim frees the pages that count nothing. Queue numbers are never reused, so the pages of deleted
+// queues would otherwise add up.
+func (b *queueBytes) trim() {
+	for i, page := range *b {
+		if page != nil && *page == [queuesPerPage]int{} {
+			(*b)[i] = nil
+		}
+	}
 }

@@ -228,8 +228,9 @@ func TestTasksWithoutFailureHandlerNeedNoMoreMemory(t *testing.T) {
 				apply(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token, Kind: task.OutcomeFailPermanent, Data: []byte("no such mailbox")}}})
 			}
 		}
-		if f := m.View().MemoryFootprint(); f.Tasks+f.UniqueKeys != tt.released+tt.added {
-			t.Errorf("%s: got %d bytes, want %d", name, f.Tasks+f.UniqueKeys, tt.released+tt.added)
+		const stages = 2 * 768 // that version counted the queue's stage, and an unused one, with the tasks
+		if f := m.View().MemoryFootprint(); f.Tasks+f.UniqueKeys+stages != tt.released+tt.added {
+			t.Errorf("%s: got %d bytes, want %d", name, f.Tasks+f.UniqueKeys+stages, tt.released+tt.added)
 		}
 	}
 }

@@ -38,16 +38,20 @@ func (v View) JournalFootprint(id ID) int {
 const NewTaskFootprint = 1024
 
 func (b *queueBytes) of(queue uint32) int {
-	if int(queue) >= len(*b) {
+	page := int(queue / queuesPerPage)
+	if page >= len(*b) || (*b)[page] == nil {
 		return 0
 	}
-	return (*b)[queue]
+	return (*b)[page][queue%queuesPerPage]
 }
 
 // CanEvict reports whether the command would evict anything if it were applied at the given time.
 func (v View) CanEvict(c *EvictFinished, now Time) bool {
 	return v.m.nextEviction(c, max(now, v.m.now)) != nil
 }
+
+// ProducerBytes estimates the memory of the producers, which is part of Footprint.Finished.
+func (v View) ProducerBytes() uint64 { return uint64(v.m.producersByUse.bytes) }
 
 // GroupBytes estimates the memory of workflow and batch records, without their tasks. EvictFinished
 // can free the memory of the finished records.

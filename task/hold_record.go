@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/rowlock/rowlock/task/internal/container"
 	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
@@ -46,6 +47,10 @@ var holdRecords = recordKind{
 			return slices.Collect(maps.Keys(m.holds.byStored))
 		},
 		correctRecord: func(m *Machine, key uniqueKey) { m.holds.rewind(m, key) },
+	},
+	shrink: func(m *Machine, s *container.Shrinker) {
+		container.ShrinkMap(s, &m.holds.byStored)
+		container.ShrinkSlice(s, &m.holds.ending)
 	},
 	checks: []func(*checker){(*checker).holds},
 }

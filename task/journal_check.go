@@ -143,3 +143,6 @@ func (t *journalTable) cachedBytes() (bytes int) {
 	}
 	return bytes
 }
+
+// cachedValues returns the number of values in the arena.
+func (t *journalTable) cachedValues() int { return len(t.values) }

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"github.com/rowlock/rowlock/task/internal/container"
 	"github.com/rowlock/rowlock/task/internal/memory"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
@@ -17,6 +18,11 @@ var journalValueRecords = recordKind{
 	keyed:  true,
 	load:   (*Loader).value,
 	encode: func(m *Machine, b []byte, k recordKey) []byte { return m.journals.appendValue(m, b, k.key) },
+	shrink: func(m *Machine, s *container.Shrinker) {
+		container.ShrinkMap(s, &m.journals.values)
+		container.ShrinkMap(s, &m.journals.keptKeys)
+		container.ShrinkSlice(s, &m.journals.abandoned)
+	},
 	checks: []func(*checker){(*checker).journals},
 }
 
@@ -78,6 +84,22 @@ func (t *journalTable) deleteValues(m *Machine, r *record) {
 			t.deleteValue(m, valueKey{r.id, e.origin()})
 		}
 	}
+}
+
+// compactValues moves a task's cached values out of sparse blocks, and returns the work, in tasks.
+func (t *journalTable) compactValues(m *Machine, r *record) (work int) {
+	for _, e := range m.journalOf(r).all() {
+		work++
+		if !e.has(entryExternal) {
+			continue
+		}
+		key := valueKey{r.id, e.origin()}
+		if v, ok := t.values[key]; ok {
+			work += m.compactItem(&v.ref)
+			t.values[key] = v
+		}
+	}
+	return work
 }
 
 func (t *journalTable) uncacheValue(m *Machine, key valueKey) {

@@ -68,7 +68,13 @@ func (r *replica) apply(term uint64, entry []byte) ([]task.Result, task.Effects,
 }
 
 // checkpointStep performs the next step of a checkpoint: prepare up to max records, freeze, capture up to max tasks, write or commit.
+// It first compacts the machine, which must be invisible in every phase.
 func (r *replica) checkpointStep(max, payloadBudget int) error {
+	r.machine.Compact(max)
+	if r.machine.View().LiveTasks() <= 100 { // too few to be moved by Compact
+		r.machine.MoveTasks()
+	}
+
 	switch r.phase {
 	case idle:
 		if r.machine.Prepare(max) {

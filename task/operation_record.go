@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/container"
 	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
@@ -20,6 +21,10 @@ var operationRecords = recordKind{
 		func(m *Machine) map[ID]*operation { return m.operations.all },
 		(*operation).rewind,
 	),
+	shrink: func(m *Machine, s *container.Shrinker) {
+		container.ShrinkMap(s, &m.operations.all)
+		container.ShrinkMap(s, &m.operations.trying)
+	},
 	checks: []func(*checker){(*checker).operations},
 }
 

@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/container"
+
 // producerOwners orders the producers of each owner by last use. To keep enqueues fast, an entry is
 // brought up to date only when it is about to be evicted.
 type producerOwners map[string]*evictionQueue
@@ -20,6 +22,15 @@ func (o *producerOwners) remove(p *producer) {
 	q.remove(&p.ofOwner)
 	if len(q.heap) == 0 {
 		delete(*o, p.owner)
+	}
+}
+
+func (m *Machine) shrinkProducers(s *container.Shrinker) {
+	container.ShrinkMap(s, &m.producers)
+	container.ShrinkSlice(s, &m.producersByUse.heap)
+	container.ShrinkMap(s, &m.producerOwners)
+	for _, owned := range m.producerOwners {
+		container.ShrinkSlice(s, &owned.heap)
 	}
 }
 

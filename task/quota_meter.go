@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/task/internal/container"
 )
 
 // A quota (quota.go) limits what the queues that match a pattern may use together. The meter keeps
@@ -101,8 +103,9 @@ func (c charge) use() QuotaUse {
 }
 
 const (
-	// chargePage is the number of charges in one page of meter.charges.
-	chargePage = 1024
+	// chargePage is the number of charges in one page of meter.charges. Each covers one page of the
+	// slab, and is freed with it.
+	chargePage = container.PageSize
 	// chargeFootprint is the size of a charge in bytes.
 	chargeFootprint = 24
 	// meteredFootprint is the memory of one entry in the meter's maps.
@@ -366,6 +369,31 @@ func (t *meter) setCharge(slot slot, booked charge) {
 		t.pages++
 	}
 	t.charges[page][slot%chargePage] = booked
+}
+
+// moveCharge gives the charge of a task to its new slot.
+func (t *meter) moveCharge(from, to slot) {
+	if booked := t.chargeOf(from); booked != (charge{}) {
+		t.setCharge(to, booked)
+		t.setCharge(from, charge{})
+	}
+}
+
+// trim frees the charges of the slab's empty pages.
+func (t *meter) trim(tasks *slab) {
+	for page, charges := range t.charges {
+		if charges != nil && tasks.IsEmptyPage(page) {
+			t.charges[page] = nil
+			t.pages--
+		}
+	}
+}
+
+func (t *meter) shrink(s *container.Shrinker) {
+	container.ShrinkMap(s, &t.byName)
+	container.ShrinkMap(s, &t.shapes)
+	container.ShrinkMap(s, &t.items)
+	container.ShrinkMap(s, &t.windows)
 }
 
 // chargeTask replaces the charge of a slot with that of the task that is in it now, if any.

@@ -70,14 +70,17 @@ func (d *QuotaNeed) Refuse(refusal *QuotaError) bool {
 	case d.tick != nil:
 		d.tick.OverQuota = true
 	case d.refusableAlone:
-		*d.task = NewTask{Queue: refusedQueue, refusal: refusal}
+		d.task.refuse(refusal)
 	default:
 		return false
 	}
 	return true
 }
 
-// IsRefused reports whether t is the placeholder for a task that a quota has refused.
+// refuse replaces t with a placeholder, which enqueues nothing.
+func (t *NewTask) refuse(refusal error) { *t = NewTask{Queue: refusedQueue, refusal: refusal} }
+
+// IsRefused reports whether t is the placeholder for a task that the leader has refused.
 func (t *NewTask) IsRefused() bool { return t.refusal != nil }
 
 // Refusal returns why a task's result has the code QuotaExceeded. If the leader did not foresee the
@@ -89,8 +92,8 @@ func (t *NewTask) Refusal() error {
 	return t.refusal
 }
 
-// Follow marks t as a follow-up of the task that runs under the lease. Quotas treat t as one only
-// while that lease is held. The mark is not written to the log, and does not affect Apply.
+// Follow marks t as a follow-up of the task that runs under the lease. It is one only while that
+// lease is held. The mark is not written to the log, and does not affect Apply.
 func (t *NewTask) Follow(lease LeaseRef) { t.follows = lease }
 
 // Follow is like NewTask.Follow.
@@ -165,11 +168,7 @@ func (w *needWalk) yield(need QuotaNeed) {
 
 // markFollowUp marks a need as that of a follow-up, if the lease is held, and returns it.
 func (w *needWalk) markFollowUp(lease LeaseRef, need QuotaNeed) QuotaNeed {
-	if lease.ID == 0 {
-		return need
-	}
-	slot := w.m.index.Get(lease.ID)
-	if slot != 0 && w.m.heldUnder(w.m.tasks.At(slot), lease.Token) {
+	if w.m.ifHeld(lease).ID != 0 {
 		need.Kind = NeedFollowUp
 		need.Parent = lease.ID
 	}
@@ -196,13 +195,7 @@ func (w *needWalk) needOfTask(task *NewTask) QuotaNeed {
 		w.newQueue = queueNeed.NewQueue
 	}
 
-	// A running task that adds a task to its own batch has identified itself by its lease, so the new
-	// task is a follow-up even without a call of Follow.
-	lease := task.follows
-	batch := w.m.batches.get(task.Batch)
-	if batch != nil && batch.acceptsFrom(w.m, task.AddedBy) {
-		lease = task.AddedBy
-	}
+	lease := w.m.adderOf(task)
 	if len(w.quotas) == 0 {
 		return w.markFollowUp(lease, QuotaNeed{})
 	}

@@ -54,7 +54,11 @@ type tree struct {
 	container.Numbered[node]
 	spare   []*nodeChildren
 	classes map[classKey]uint32
+	wide    map[*nodeChildren]struct{} // those that have had enough children to be worth shrinking
 }
+
+// maxSpareChildren is how many unused nodeChildren a compaction leaves for reuse.
+const maxSpareChildren = 256
 
 // classKey holds the attributes that the tasks of a class share.
 type classKey struct {
@@ -66,7 +70,11 @@ type classKey struct {
 }
 
 func newTree() tree {
-	return tree{Numbered: container.NewNumbered[node](), classes: map[classKey]uint32{}}
+	return tree{
+		Numbered: container.NewNumbered[node](),
+		classes:  map[classKey]uint32{},
+		wide:     map[*nodeChildren]struct{}{},
+	}
 }
 
 // addParent adds a share or class.
@@ -83,10 +91,31 @@ func (t *tree) addParent(n node) uint32 {
 func (t *tree) release(i uint32) {
 	if k := t.At(i).children; k != nil {
 		k.only = 0
+		if _, isWide := t.wide[k]; isWide {
+			delete(t.wide, k)
+			*k = nodeChildren{}
+		}
 		clear(k.byKey)
 		t.spare = append(t.spare, k)
 	}
 	t.Drop(i)
+}
+
+func (t *tree) shrink(s *container.Shrinker) {
+	t.Shrink(s)
+	container.ShrinkMap(s, &t.classes)
+	container.ShrinkMap(s, &t.wide)
+	if s.Spent() {
+		return
+	}
+
+	if len(t.spare) > maxSpareChildren {
+		t.spare = slices.Clone(t.spare[:maxSpareChildren])
+	}
+	for k := range t.wide {
+		container.ShrinkMap(s, &k.byKey)
+		container.ShrinkSlice(s, &k.heap)
+	}
 }
 
 // child returns the child of parent with the given key, or 0.
@@ -117,6 +146,9 @@ func (t *tree) addChild(parent, child uint32) {
 		k.only = 0
 	}
 	k.byKey[t.At(child).key] = child
+	if k.n == container.MinShrunk {
+		t.wide[k] = struct{}{}
+	}
 }
 
 // removeChild unregisters a child, which must not be open, and returns the number of remaining
@@ -257,6 +289,15 @@ type stages struct {
 	free []uint32
 }
 
+// live returns the number of stages.
+func (t *stages) live() int { return len(t.all) - 1 - len(t.free) }
+
+// drop removes a stage, and frees its number.
+func (t *stages) drop(s *stage) {
+	t.all[s.number] = nil
+	t.free = append(t.free, s.number)
+}
+
 // newStage adds a stage to a queue.
 func (m *Machine) newStage(q *queue, key stageKey, require []Label) *stage {
 	s := &stage{key: key, require: cloneLabels(require)}
@@ -294,7 +335,7 @@ func (m *Machine) stageFor(q *queue, key stageKey, require []Label) *stage {
 }
 
 // leaveStage counts the removal of a class, and drops the stage if it has no more classes. The
-// default stage is never dropped.
+// default stage is dropped only with its queue.
 func (m *Machine) leaveStage(q *queue, s *stage) {
 	s.classes--
 	if s.classes > 0 || s.key == (stageKey{}) {
@@ -302,8 +343,7 @@ func (m *Machine) leaveStage(q *queue, s *stage) {
 	}
 	delete(q.stageOf, s.key)
 	q.stages = slices.DeleteFunc(q.stages, func(o *stage) bool { return o == s })
-	m.stages.all[s.number] = nil
-	m.stages.free = append(m.stages.free, s.number)
+	m.stages.drop(s)
 }
 
 // arrange inserts, moves or removes a class in the stage's heaps.

@@ -1,5 +1,7 @@
 package task
 
+import "github.com/rowlock/rowlock/task/internal/container"
+
 // The state consists of records of many kinds, such as queues, sessions and schedules. Several
 // mechanisms must cover all of them:
 //
@@ -7,6 +9,7 @@ package task
 //   - The state hash lets members verify that their states agree (hash.go).
 //   - The leader proposes a Tick when a deadline has passed or deferred work is left (tick.go).
 //   - The Footprint estimates the state's memory (footprint.go).
+//   - Compaction frees the memory that removed records leave in tables (compact.go).
 //   - A rewind corrects stored times after the state time was set back (time_rewind.go).
 //   - Check verifies indexes and counters against the records (check.go).
 //
@@ -92,6 +95,8 @@ type recordKind struct {
 
 	// footprint estimates the records' memory in constant time.
 	footprint func(m *Machine) Footprint
+	// shrink passes the kind's maps, and the slices and tables that grow with it, to s.
+	shrink func(m *Machine, s *container.Shrinker)
 	// rewind corrects the records' times after the state time was set back.
 	rewind rewinder
 	// checks recompute what the machine maintains incrementally, including the cached hashes; see
@@ -114,6 +119,7 @@ var recordKinds = [kindEnd]recordKind{
 		footprint: func(m *Machine) Footprint {
 			return Footprint{Tasks: uint64(liveTaskFootprint(m))}
 		},
+		shrink: (*Machine).shrinkTaskTables,
 		rewind: rewinder{
 			phase: rewindTasks,
 			step:  func(m *Machine, _ *StepRewindTime) bool { return m.rewindTasks() },
@@ -128,6 +134,7 @@ var recordKinds = [kindEnd]recordKind{
 			(*checker).blockedChildren,
 			(*checker).deadHolders,
 			(*checker).taskHashes,
+			(*checker).leakedItems,
 		},
 	},
 
@@ -135,6 +142,8 @@ var recordKinds = [kindEnd]recordKind{
 		keyed: true, // by a single zero byte; every checkpoint has this record
 		load:  (*Loader).counters,
 		hash:  hashMeta,
+
+		shrink: (*Machine).shrinkSharedTables,
 
 		// The deletion of expired dead letters has no kind of its own.
 		busy: func(m *Machine) bool { return m.expiry.cursor != 0 },
@@ -152,6 +161,7 @@ var recordKinds = [kindEnd]recordKind{
 				Weights: uint64(m.weightBytes),
 			}
 		},
+		shrink: (*Machine).shrinkQueues,
 		rewind: rewinder{
 			phase:         rewindQueues,
 			listKeys:      (*Machine).queueKeys,
@@ -163,6 +173,7 @@ var recordKinds = [kindEnd]recordKind{
 			(*checker).unreachedIndexes,
 			(*checker).runningIndexes,
 			(*checker).failureStreaks,
+			(*checker).leakedByQueues,
 		},
 	},
 
@@ -174,6 +185,10 @@ var recordKinds = [kindEnd]recordKind{
 			return Footprint{
 				Sessions: uint64(m.sessions.bytes + len(m.patterns.all)*patternFootprint),
 			}
+		},
+		shrink: func(m *Machine, s *container.Shrinker) {
+			container.ShrinkMap(s, &m.sessions.byID)
+			container.ShrinkMap(s, &m.patterns.all)
 		},
 		rewind: rewindByID(
 			rewindSessions,
@@ -190,6 +205,7 @@ var recordKinds = [kindEnd]recordKind{
 		footprint: func(m *Machine) Footprint {
 			return Footprint{Finished: uint64(m.producersByUse.bytes)}
 		},
+		shrink: (*Machine).shrinkProducers,
 		rewind: rewindByID(
 			rewindProducers,
 			func(m *Machine) map[uint64]*producer { return m.producers },
@@ -204,6 +220,10 @@ var recordKinds = [kindEnd]recordKind{
 		next:   func(m *Machine) (Time, bool) { return m.requests.nextExpiry() },
 		footprint: func(m *Machine) Footprint {
 			return Footprint{Finished: uint64(m.requests.bytes)}
+		},
+		shrink: func(m *Machine, s *container.Shrinker) {
+			container.ShrinkMap(s, &m.requests.byID)
+			container.ShrinkSlice(s, &m.requests.toDelete)
 		},
 		rewind: rewinder{
 			phase: rewindRequests,
@@ -221,6 +241,10 @@ var recordKinds = [kindEnd]recordKind{
 			alarms := min(len(m.alarms), keys) // an estimate, because other kinds have alarms too
 			return Footprint{UniqueKeys: uint64(keys*uniqueFootprint + alarms*alarmFootprint)}
 		},
+		shrink: func(m *Machine, s *container.Shrinker) {
+			container.ShrinkMap(s, &m.unique)
+			container.ShrinkMap(s, &m.holderNotes)
+		},
 		rewind: rewinder{
 			phase:         rewindWindows,
 			listKeys:      (*Machine).endedWindows,
@@ -236,6 +260,12 @@ var recordKinds = [kindEnd]recordKind{
 		hashes: func(m *Machine) *hashSum { return &m.fairKeys.hashes },
 		next:   nextWake, // also for the rate limits of queues
 		expire: (*Machine).stepWakes,
+		shrink: func(m *Machine, s *container.Shrinker) {
+			m.fairKeys.Shrink(s)
+			container.ShrinkMap(s, &m.fairKeys.byKey)
+			container.ShrinkMap(s, &m.fairKeys.byStored)
+			container.ShrinkSlice(s, &m.wakes)
+		},
 		rewind: rewinder{
 			phase:         rewindKeys,
 			listKeys:      (*Machine).rateLimitedKeys,
@@ -252,6 +282,9 @@ var recordKinds = [kindEnd]recordKind{
 		footprint: func(m *Machine) Footprint {
 			return Footprint{Tasks: uint64(len(m.sticky.byKey) * stickyFootprint)}
 		},
+		shrink: func(m *Machine, s *container.Shrinker) {
+			container.ShrinkMap(s, &m.sticky.byKey)
+		},
 		checks: []func(*checker){(*checker).sticky},
 	},
 
@@ -264,6 +297,9 @@ var recordKinds = [kindEnd]recordKind{
 		footprint: func(m *Machine) Footprint {
 			size := len(m.parents.byID)*parentFootprint + m.parents.edges*edgeFootprint
 			return Footprint{Tasks: uint64(size)}
+		},
+		shrink: func(m *Machine, s *container.Shrinker) {
+			container.ShrinkMap(s, &m.parents.byID)
 		},
 		checks: []func(*checker){(*checker).parents},
 	},

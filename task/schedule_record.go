@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/container"
 	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
@@ -63,6 +64,12 @@ var scheduleStateRecords = recordKind{
 	rewind: rewinder{
 		phase: rewindSchedules,
 		step:  func(m *Machine, c *StepRewindTime) bool { return m.schedules.rewind(m, c.Ticks) },
+	},
+	shrink: func(m *Machine, s *container.Shrinker) {
+		container.ShrinkMap(s, &m.schedules.byName)
+		container.ShrinkMap(s, &m.schedules.byID)
+		container.ShrinkSlice(s, &m.schedules.sorted)
+		container.ShrinkSlice(s, &m.schedules.due)
 	},
 	checks: []func(*checker){(*checker).schedules},
 }

@@ -94,14 +94,16 @@ type extra struct {
 // hasFlag reports whether the task has the flag, or any of them if flag combines several.
 func (r *record) hasFlag(flag uint16) bool { return r.flags&flag != 0 }
 
-// Link returns the field in which the pool chains its free items.
-func (r *record) Link() *slot { return &r.next }
-func (x *extra) Link() *slot  { return &x.timer }
+// The sizes of a record and an extra, in bytes.
+const (
+	recordSize = 80
+	extraSize  = 56
+)
 
 // slab stores the live tasks.
 type slab struct {
-	container.Pool[record, *record]
-	extras container.Pool[extra, *extra]
+	container.Pool[record]
+	extras container.Pool[extra]
 	shapes container.Interner[shape]
 	cold   coldUsage // the memory of each queue's cold fields
 
@@ -111,9 +113,11 @@ type slab struct {
 }
 
 func newSlab() slab {
-	s := slab{shapes: container.NewInterner(func(s shape) shape { return s })}
-	s.extras.Grow() // allocates slot 0, the shared zero extra
-	return s
+	return slab{
+		Pool:   container.NewPool[record](),
+		extras: container.NewPool[extra](), // slot 0 is the shared zero extra
+		shapes: container.NewInterner(func(s shape) shape { return s }),
+	}
 }
 
 // shape returns a task's shape, which must not be modified.
@@ -255,5 +259,6 @@ const (
 )
 
 // slot is the position of a value in a pool, or 0 for none. Slots differ between members, so no
-// result or decision may depend on them.
+// result or decision may depend on them. A task's slot can change between entries: whatever stores
+// it for longer must be updated by moveRecord.
 type slot = uint32

@@ -13,7 +13,7 @@ import "github.com/rowlock/rowlock/task/internal/container"
 // summaryIndex has the cohorts, and the mark and label bits of each live task. It is not part of the
 // replicated state. Each member rebuilds it on loading.
 type summaryIndex struct {
-	marks   [][]mark      // by slot, in chunks
+	marks   [][]mark      // by slot, in chunks; nil for a page of the slab that was freed
 	labels  [][]labelBits // by slot, in the same chunks; nil if no task in the chunk has had labels
 	cohorts container.Numbered[cohort]
 	byKey   map[cohortKey]uint32
@@ -54,8 +54,9 @@ func (k mark) cohortNumber() uint32 { return uint32(k >> markStates) }
 const (
 	markStates = 3 // number of bits for the state
 
-	// The high bits of a slot select its chunk, and the low summaryBits its position in the chunk.
-	summaryBits  = 12
+	// The high bits of a slot select its chunk, and the low summaryBits its position in the chunk. A
+	// chunk covers one page of the slab, and is freed with it.
+	summaryBits  = container.PageBits
 	summaryChunk = 1 << summaryBits
 
 	// fewCohorts is the number of cohorts below which empty ones are kept, because they are likely
@@ -76,13 +77,11 @@ func (x *summaryIndex) at(s slot) mark { return x.marks[s>>summaryBits][s&(summa
 // cohort or the state changes.
 func (m *Machine) updateSummary(slot slot, rec *record, to State) {
 	index := &m.summaryIndex
-	chunk := int(slot >> summaryBits)
-	for chunk >= len(index.marks) {
-		index.marks = append(index.marks, make([]mark, summaryChunk))
-		index.labels = append(index.labels, nil)
+	if chunk := int(slot >> summaryBits); chunk >= len(index.marks) || index.marks[chunk] == nil {
+		index.allocate(chunk)
 	}
 
-	stored := &index.marks[chunk][slot&(summaryChunk-1)]
+	stored := &index.marks[slot>>summaryBits][slot&(summaryChunk-1)]
 	number := stored.cohortNumber()
 	isNew := number == 0
 	if isNew {
@@ -101,6 +100,53 @@ func (m *Machine) updateSummary(slot slot, rec *record, to State) {
 	}
 	index.cohorts.At(number).live[to]++
 	*stored = mark(number)<<markStates | mark(to)
+}
+
+// allocate creates a chunk of marks, unless it exists.
+func (x *summaryIndex) allocate(chunk int) {
+	for chunk >= len(x.marks) {
+		x.marks = append(x.marks, nil)
+		x.labels = append(x.labels, nil)
+	}
+	if x.marks[chunk] == nil {
+		x.marks[chunk] = make([]mark, summaryChunk)
+	}
+}
+
+// move gives the mark and the label bits of a task to its new slot.
+func (x *summaryIndex) move(from, to slot) {
+	x.allocate(int(to >> summaryBits))
+	x.marks[to>>summaryBits][to&(summaryChunk-1)] = x.at(from)
+	x.marks[from>>summaryBits][from&(summaryChunk-1)] = 0
+
+	var bits labelBits
+	if chunk := x.labels[from>>summaryBits]; chunk != nil {
+		bits = chunk[from&(summaryChunk-1)]
+	}
+	x.setLabels(to, bits)
+}
+
+// trim frees the chunks of the slab's empty pages.
+func (x *summaryIndex) trim(tasks *slab) {
+	for chunk := range x.marks {
+		if tasks.IsEmptyPage(chunk) {
+			x.marks[chunk] = nil
+			x.labels[chunk] = nil
+		}
+	}
+}
+
+// shrink frees empty cohorts while they are the majority. The tasks of one shape are in at most two
+// cohorts.
+func (x *summaryIndex) shrink(s *container.Shrinker, shapes int) {
+	if !s.Spent() && len(x.byKey) > max(container.MinShrunk, 4*shapes) {
+		for range fewCohorts / reclaimChecks {
+			x.reclaimCohorts()
+		}
+		s.Spend()
+	}
+	container.ShrinkMap(s, &x.byKey)
+	x.cohorts.Shrink(s)
 }
 
 // cohort returns the number of a cohort, creating it if necessary.

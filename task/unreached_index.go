@@ -31,6 +31,14 @@ func (x *unreachedIndex) set(task slot, since Time) {
 	}
 }
 
+// move gives the entry of a task, if it has one, to its new slot.
+func (x *unreachedIndex) move(from, to slot) {
+	if since := x.since[from]; since != 0 {
+		x.since[to] = since
+		delete(x.since, from)
+	}
+}
+
 // indexedSince returns the value that a task must have in its queue's index.
 func (m *Machine) indexedSince(rec *record) Time {
 	if rec.cold == 0 || rec.state == DeadLetter {

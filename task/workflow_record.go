@@ -3,6 +3,7 @@ package task
 import (
 	"strings"
 
+	"github.com/rowlock/rowlock/task/internal/container"
 	"github.com/rowlock/rowlock/task/internal/statehash"
 	"github.com/rowlock/rowlock/task/internal/wire"
 )
@@ -21,6 +22,11 @@ var workflowRecords = recordKind{
 		func(m *Machine) map[ID]*workflow { return m.workflows.byID },
 		(*workflow).rewind,
 	),
+	shrink: func(m *Machine, s *container.Shrinker) {
+		container.ShrinkMap(s, &m.workflows.byID)
+		container.ShrinkSlice(s, &m.workflows.order)
+		container.ShrinkSlice(s, &m.workflows.finished.heap)
+	},
 	checks: []func(*checker){(*checker).workflows, (*checker).workflowEviction},
 }
 

@@ -76,3 +76,9 @@ func (n *Interner[T]) Release(i uint32) {
 		n.last = 0
 	}
 }
+
+// Shrink frees the memory of released values.
+func (n *Interner[T]) Shrink(s *Shrinker) {
+	ShrinkMap(s, &n.numbers)
+	n.held.Shrink(s)
+}

@@ -64,6 +64,9 @@ func classSize(class int) int {
 	return (c%8 + 9) << (c/8 + 5)
 }
 
+// blockSize returns the size of a block whose items have the given size.
+func blockSize(size int) int { return max(arenaBlock/size, 1) * size }
+
 // Put stores a copy of v, which must have 1 byte to 2 MiB, and returns its location.
 func (a *Arena) Put(v []byte) Ref {
 	f, b := a.Alloc(len(v))
@@ -101,7 +104,7 @@ func (c *arenaClass) grow(size int) uint32 {
 		k = uint32(len(c.chunks))
 		c.chunks = append(c.chunks, arenaChunk{})
 	}
-	c.chunks[k] = arenaChunk{block: make([]byte, max(arenaBlock/size, 1)*size), partial: true}
+	c.chunks[k] = arenaChunk{block: make([]byte, blockSize(size)), partial: true}
 	c.partial = append(c.partial, k)
 	return k
 }
@@ -121,7 +124,7 @@ func (ch *arenaChunk) take(size int) (uint32, bool) {
 	return 0, false
 }
 
-// Get returns the first n bytes of the item f. They are valid until the item is released.
+// Get returns the first n bytes of the item f. They are valid until the item is released or moved.
 func (a *Arena) Get(f Ref, n int) []byte {
 	class, k, item := f.split()
 	size := classSize(class)
@@ -147,7 +150,7 @@ func (a *Arena) Release(f Ref) {
 	}
 }
 
-// drop frees the block of an empty chunk. The caller ensures that the class has another partial
+// drop frees the block of an empty chunk. Release calls it only if the class has another partial
 // chunk, so that repeatedly storing and releasing a single item does not allocate a block each
 // time.
 func (c *arenaClass) drop(k uint32) {

@@ -107,6 +107,12 @@ func (x *Index[ID]) Put(id ID, slot uint32) {
 	page.used++
 }
 
+// Replace changes the slot of a task that is in the index. It may be called during an iteration.
+func (x *Index[ID]) Replace(id ID, slot uint32) {
+	b, i, _ := x.seek(uint64(id) >> pageBits)
+	x.blocks[b].pages[i].slots[id&(pageSize-1)] = slot
+}
+
 // insert adds an empty page at the position that seek returned, and returns the page's final
 // position.
 func (x *Index[ID]) insert(b, i int, base uint64) (int, int) {
