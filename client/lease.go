@@ -10,8 +10,8 @@ import (
 )
 
 // WithLease returns a context whose new tasks, workflows and batches are follow-ups of a running
-// task. A full quota delays them instead of failing that task, and they can join its batch after
-// the batch is closed. The servers ignore a lease that has ended.
+// task. A full quota or memory budget delays them instead of failing that task, and they can join
+// its batch after the batch is closed. The servers ignore a lease that has ended.
 //
 // A worker's handlers get such a context automatically. An HTTP handler passes the headers
 // X-Rowlock-Task-Id and X-Rowlock-Token.

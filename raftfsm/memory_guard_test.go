@@ -57,9 +57,9 @@ func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
 	propose(t, g.leader().Node, sequenced)
 	g.fillMemory()
 	for i, c := range []task.Command{
-		&task.Request{ID: "b", Command: enqueue("q", 1)}, &task.Enqueue{Producer: producer, Sequence: 2, Tasks: tasks}, &task.OpenProducer{},
+		&task.Request{ID: "b", Command: enqueue("q", 1)}, &task.Enqueue{Producer: producer, Sequence: 2, Tasks: tasks},
 		&task.EnqueueGraph{Tasks: tasks}, &task.CreateBatch{}, &task.ImportTasks{}, &task.PutSchedule{}, &task.FireSchedules{},
-		&task.TriggerSchedule{}, &task.BackfillSchedule{}, &task.WriteJournal{Writes: []task.JournalWrite{{Child: &tasks[0]}}},
+		&task.TriggerSchedule{}, &task.BackfillSchedule{}, &task.Signal{Queue: "q", UniqueKey: "k", Name: "s", Start: &tasks[0]},
 	} {
 		if err := g.proposalError(c); !errors.Is(err, ErrNoMemory) {
 			t.Errorf("command %d, %T: %v, want ErrNoMemory", i, c, err)
@@ -69,7 +69,7 @@ func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
 		named, sequenced, &task.Audited{Command: named}, // retries, and the remaining parts of their requests
 		&task.Request{ID: "a#1", Command: &task.Enqueue{Part: 1, Tasks: tasks}},
 		&task.Enqueue{Producer: producer, Sequence: 1, Part: 1, Tasks: tasks},
-		&task.WriteJournal{}, &task.Signal{ID: 1, Name: "s"},
+		&task.WriteJournal{}, &task.Signal{ID: 1, Name: "s"}, &task.OpenProducer{},
 		&task.Finish{}, &task.Cancel{}, &task.CloseBatch{}, &task.SetQueueMode{Queue: "q"}, &task.PurgeQueue{Queue: "heavy"},
 	} {
 		if err := g.proposalError(c); err != nil {
@@ -93,6 +93,41 @@ func TestSessionOpenedWithFullMemoryHasDeadline(t *testing.T) {
 	}
 	if n.leadership.sessions.LastBeat(uint64(results[0].Items[0].ID)).IsZero() {
 		t.Error("the leader does not track the session, so it would never expire")
+	}
+}
+
+func TestProducersCannotFillTheMargin(t *testing.T) {
+	g := newCluster(t, 1, smallMemory)
+	guard := newMemoryGuard(g.leader().replica, clusterMemory{budget: 100_000})
+	g.mustApply(heavyTasks())
+	for range 50 {
+		reserved, err := guard.admit([]task.Command{&task.OpenProducer{}}, 0)
+		if errors.Is(err, ErrNoMemory) {
+			return
+		}
+		guard.release(reserved)
+		g.mustApply(&task.OpenProducer{})
+	}
+	t.Error("producers took a quarter of the budget while it was full")
+}
+
+// TestRequestIDsGetNoMargin checks that follow-ups cannot reach the size at which recent request IDs are evicted.
+func TestRequestIDsGetNoMargin(t *testing.T) {
+	g := newCluster(t, 1, smallMemory)
+	guard := newMemoryGuard(g.leader().replica, clusterMemory{budget: 5000})
+	g.mustApply(enqueue("q", 100))
+	child := []task.Command{&task.WriteJournal{Writes: []task.JournalWrite{{ID: 1, Token: 1, Child: &task.NewTask{Queue: "q"}}}}}
+	reserved, err := guard.admit(child, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	guard.release(reserved)
+
+	for i := range 50 {
+		g.mustApply(&task.Request{ID: fmt.Sprint(i), Command: enqueue("q", 1)})
+	}
+	if _, err := guard.admit(child, 0); !errors.Is(err, ErrNoMemory) {
+		t.Errorf("got %v, want ErrNoMemory", err)
 	}
 }
 

@@ -44,15 +44,21 @@ func (s MemoryStatus) StepsTakeTurns() bool {
 	return s.ClusterBudget != 0 && s.Used >= s.ClusterBudget/100*journalPercent
 }
 
+// MarginFull reports whether memory is so full that even the follow-ups and children of running tasks
+// are refused.
+func (s MemoryStatus) MarginFull() bool {
+	return s.ClusterBudget != 0 && s.Used >= followUpLimit(s.ClusterBudget)
+}
+
 func (n *Node) memoryStatus() MemoryStatus {
 	cluster := n.memory.cluster.Load()
-	heapFull := n.config.Memory.HeapFull
+	isHeapFull := n.config.Memory.HeapFull
 	return MemoryStatus{
 		Used:          n.replica.footprint.Load(),
 		Budget:        n.config.memoryBudget(),
 		ClusterBudget: cluster.budget,
 		LimitedBy:     cluster.limitedBy,
-		HeapFull:      heapFull != nil && heapFull(),
+		HeapFull:      isHeapFull != nil && isHeapFull(),
 	}
 }
 

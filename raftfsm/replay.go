@@ -481,6 +481,7 @@ func (p *replayer) checkpoint() error {
 		return err
 	}
 	p.machine.Committed(p.config.Bytes)
+	repeatUntilDone(func() bool { return p.machine.Compact(memoryCompactionStep) })
 	return nil
 }
 

@@ -59,9 +59,13 @@ func (d *Doctor) memory(m *member) {
 		queue = "" // purging it would lose its tasks and free little
 	}
 	part, _ := m.metrics.largest("rowlock_memory_backlog_bytes")
-	fix := nodeerror.MemoryRemedy(part, queue) + "; or restart the members with more memory (--memory-limit)"
-	switch {
-	case raftfsm.MemoryStatus{Used: used, ClusterBudget: budget}.StepsTakeTurns():
+	const addMemory = "; or restart the members with more memory (--memory-limit)"
+	fix := nodeerror.MemoryRemedy(part, queue) + addMemory
+	switch status := (raftfsm.MemoryStatus{Used: used, ClusterBudget: budget}); {
+	case status.MarginFull():
+		d.add(Bad, "memory", id, nodeerror.MarginRemedy(part, queue)+addMemory,
+			"new tasks are refused, even follow-ups and children, and tasks take turns to run steps: %s", found)
+	case status.StepsTakeTurns():
 		d.add(Bad, "memory", id, fix, "new tasks are refused, and tasks take turns to run steps: %s", found)
 	case used >= budget:
 		d.add(Bad, "memory", id, fix, "new tasks are refused: %s", found)

@@ -82,3 +82,15 @@ rowlock_memory_largest_queue_bytes{queue="reports"} %d
 		}
 	}
 }
+
+func TestFullMarginGetsItsOwnAdvice(t *testing.T) {
+	for used, want := range map[uint64]bool{120 << 20: false, 125 << 20: true} {
+		d := newDoctor()
+		s := &rowlockv1.MemoryStatus{UsedBytes: used, BudgetBytes: 100 << 20, ClusterBudgetBytes: 100 << 20}
+		d.memory(&member{status: &rowlockv1.GetStatusResponse{NodeId: "n1", Condition: &rowlockv1.Condition{Memory: s}}})
+		f := d.only(t)
+		if strings.Contains(fmt.Sprint(f), "even follow-ups") != want || strings.Contains(f.Mend, "last stage") != want {
+			t.Errorf("%d bytes used: got %+v, want the margin to be mentioned: %v", used, f, want)
+		}
+	}
+}

@@ -37,6 +37,7 @@ const (
 	overloadedRetryDelay = 50 * time.Millisecond
 	noSpaceRetryDelay    = 5 * time.Second
 	noMemoryRetryDelay   = 5 * time.Second
+	followUpRetryDelay   = time.Second
 )
 
 // These texts are appended to errors from lower layers, to name the limit and the remedy.
@@ -192,6 +193,9 @@ func sentinelStatus(err error) *status.Status {
 	case errors.Is(err, nodeerror.ErrNoSpace):
 		s := withInfo(codes.ResourceExhausted, "no_space", err.Error()+adviceNoSpace, nil)
 		return withRetry(s, noSpaceRetryDelay)
+	case errors.Is(err, nodeerror.ErrFollowUpWaits): // clients retry this reason, but not no_memory
+		s := withInfo(codes.ResourceExhausted, "overloaded", err.Error(), nil)
+		return withRetry(s, followUpRetryDelay)
 	case errors.Is(err, nodeerror.ErrNoMemory):
 		s := withInfo(codes.ResourceExhausted, "no_memory", err.Error(), nil)
 		return withRetry(s, noMemoryRetryDelay)

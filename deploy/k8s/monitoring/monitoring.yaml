@@ -338,7 +338,7 @@ spec:
             and ignoring (queue) (rowlock_memory_full == 1 or increase(rowlock_memory_refusals_total[5m]) > 0))
           labels: {severity: critical}
           annotations:
-            summary: "New tasks are refused for lack of memory; the largest queue is {{ $labels.queue }}"
+            summary: "New tasks from producers are refused for lack of memory; the largest queue is {{ $labels.queue }}"
             runbook_url: https://github.com/rowlock/rowlock/blob/v0.13.0/docs/runbook/memory-full.md
         # History is omitted: at its limit, the oldest tasks are removed and nothing is refused.
         - alert: RowlockQuotaNearlyUsed

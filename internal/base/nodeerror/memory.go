@@ -1,6 +1,14 @@
 package nodeerror
 
-import "github.com/rowlock/rowlock/internal/base/advice"
+import (
+	"fmt"
+
+	"github.com/rowlock/rowlock/internal/base/advice"
+)
+
+// ErrFollowUpWaits is the ErrNoMemory for a follow-up that its client must retry, because its attempt
+// has added others, which another attempt would repeat.
+var ErrFollowUpWaits = fmt.Errorf("%w until others have finished", ErrNoMemory)
 
 // HeapRemedy is the advice for a member whose heap is nearly full although the state fits in its
 // budget.
@@ -29,4 +37,19 @@ func MemoryRemedy(part, queue string) string {
 	}
 	return "start workers for " + queue + ", or delete tasks ('rowlock queue purge " + advice.ShellWord(queue) + "', " +
 		"'rowlock dlq purge --queue " + advice.ShellWord(queue) + "')"
+}
+
+// MarginRemedy is MemoryRemedy for a backlog that has also filled the margin for follow-ups and
+// children. A task that adds either cannot finish then, however many workers it has.
+func MarginRemedy(part, queue string) string {
+	if part != "tasks" && part != "" {
+		return MemoryRemedy(part, queue)
+	}
+
+	list := "'rowlock queue list'"
+	if queue != "" {
+		list += ", 'rowlock queue purge " + advice.ShellWord(queue) + "'"
+	}
+	return "only tasks that add no others can finish, so start workers for the last stage of a pipeline, " +
+		"or stop a runaway fan-out and delete its tasks (" + list + ")"
 }

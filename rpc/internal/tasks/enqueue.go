@@ -151,7 +151,7 @@ func (s *Service) tasksToEnqueue(
 		return nil, err
 	}
 
-	// Mark the tasks that a running handler adds, because quotas leave extra room for them.
+	// Mark the tasks that a running handler adds, because quotas and the memory budget leave room for them.
 	leasesOfCaller(ctx, s.node).markTasks(tasks, req.GetTasks())
 	return tasks, nil
 }

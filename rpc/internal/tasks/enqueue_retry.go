@@ -121,7 +121,7 @@ func (p replayedPart) remainder() (rest replayedPart) {
 	recorded := []byte(p.id)
 	for i, r := range p.reply {
 		switch r.GetError().GetReason() {
-		case "queue_full", "quota_exceeded", "draining":
+		case "queue_full", "quota_exceeded", "no_memory", "draining":
 			rest.tasks = append(rest.tasks, p.tasks[i])
 			rest.reply = append(rest.reply, r)
 		case "": // accepted

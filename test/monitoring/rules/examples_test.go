@@ -293,7 +293,7 @@ var resourceExamples = []example{{
 		rowlock_memory_budget_bytes{instance="n1"} 1000x40 0x43
 		rowlock_memory_largest_queue_bytes{instance="n1", queue="mail"} 400x84`},
 }, {
-	alert: "RowlockMemoryFull", after: 2 * time.Minute, says: "New tasks are refused for lack of memory; the largest queue is mail",
+	alert: "RowlockMemoryFull", after: 2 * time.Minute, says: "New tasks from producers are refused for lack of memory; the largest queue is mail",
 	fires: `
 		rowlock_memory_full{instance="n1"} 0x3 1x80
 		rowlock_memory_largest_queue_bytes{instance="n1", queue="mail"} 400x84`,
