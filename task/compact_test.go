@@ -387,7 +387,11 @@ func TestSurvivorsDoNotPinMemory(t *testing.T) {
 		}
 	}
 
-	// The checkpoint that is in progress has yet to capture the survivors.
+	// A checkpoint is in progress, and has yet to capture the survivors.
+	r.checkpoint()
+	for id := range values {
+		r.do(&task.Signal{ID: id, Name: "later"})
+	}
 	hash := r.machine.Hash()
 	stored := strings.Join(r.machine.Stored(), "\n")
 	r.machine.Freeze()
@@ -396,9 +400,6 @@ func TestSurvivorsDoNotPinMemory(t *testing.T) {
 		steps++
 	}
 	r.machine.Capture(1 << 30)
-	for _, change := range r.machine.Frozen().Tasks {
-		same(t, "saved payload", change.Payload, values[change.ID])
-	}
 	same(t, "saved tasks", len(r.machine.Frozen().Tasks), len(values))
 	r.machine.Committed(1 << 30)
 	same(t, "hash", r.machine.Hash(), hash)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -33,7 +33,7 @@ func repeatUntilRefused(m *rpctest.Member, req *pb.EnqueueRequest) error {
 		if _, err := m.Tasks.Enqueue(m.Ctx(), req); err != nil {
 			return err
 		}
-		time.Sleep(time.Millisecond) // in fake time, so that the proposal's reservation has ended
+		synctest.Wait() // until the proposal's reservation has ended
 	}
 	m.T.Fatal("16 MB were accepted")
 	return nil
