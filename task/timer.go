@@ -84,6 +84,15 @@ func (t *timers) take(slot slot) Time {
 	return at
 }
 
+// relocate updates a task's timer, if it has one, to the slots that its record and extra have now.
+func (t *timers) relocate(slot slot, rec *record) {
+	if position := t.m.tasks.extra(rec).timer; position != 0 {
+		entry := &t.m.queueOf(rec).timers.entries[position-1]
+		entry.slot = slot
+		entry.extra = rec.extra
+	}
+}
+
 // next returns the time of the earliest timer, and whether there is one.
 func (t *timers) next() (Time, bool) {
 	if len(t.queues) == 0 {

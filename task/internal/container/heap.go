@@ -78,6 +78,7 @@ func (h *IndexedHeap[T, K]) Remove(k K, i int) {
 	last := len(s) - 1
 	moved := s[last]
 	k.SetPosition(s[i], 0)
+	clear(s[last:]) // the array must not keep the item alive
 	*h = s[:last]
 	if i < last {
 		s[i] = moved
