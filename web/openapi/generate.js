@@ -37,6 +37,8 @@ const optional = new Set([
   "HoldTarget.fair_key",
   "HoldTarget.kind",
   "HoldTarget.whole_queue",
+  "TaskError.detail",
+  "TaskError.detail_dropped",
   "TaskError.step",
   "TaskError.step_attempt",
   "JournalEntry.attempt",

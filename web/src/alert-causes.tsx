@@ -2,10 +2,8 @@
 
 import { duration, plural } from "./format";
 import { Verdict } from "./health/verdict";
-import { useQueues } from "./listing";
 import { href } from "./route";
-import type { AlertCause, Queue } from "./schema";
-import { unix, useNow } from "./time";
+import type { AlertCause } from "./schema";
 import { When } from "./ui/basics";
 
 export const percent = (rate: number) => `${Number((100 * rate).toFixed(2))}%`;
@@ -21,6 +19,7 @@ function describe({ condition, value, reason }: AlertCause): string {
   return condition === "age_seconds" ? `pending for ${duration(value)}` : plural(value, "dead letter");
 }
 
+/** A cause in words, with a link to what it is about. */
 function Cause({ of: c }: { of: AlertCause }) {
   if (c.schedule)
     return (
@@ -35,25 +34,17 @@ function Cause({ of: c }: { of: AlertCause }) {
   );
 }
 
-/** A cause keeps the value at which it fired. This is the present one, if the queue reports it. */
-function PresentValue({ condition, queue }: { condition: string; queue: Queue | undefined }) {
-  const now = useNow();
-  if (queue && condition === "dead_letters") return <b> Now {plural(queue.dead_letter, "dead letter")}.</b>;
-  if (!queue?.oldest_pending_at || condition !== "age_seconds") return null;
-  return <b> Now the oldest pending task has waited {duration(Math.max(0, Math.floor(now - unix(queue.oldest_pending_at))))}.</b>;
-}
-
-export function AlertCauses({ of: causes }: { of: AlertCause[] }) {
-  const queues = useQueues({ every: 5000, needed: causes.some((c) => c.queue) }).items;
+/** Shows the leader's latest reading of each cause. Without one, it shows the value at which the cause fired, and says so. */
+export function AlertCauses({ of: causes, ended = false }: { of: AlertCause[]; ended?: boolean }) {
   return (
     <>
       {causes.map((c) => (
         <div key={c.queue + c.member + c.schedule + c.condition + c.reason}>
-          <Cause of={c} />{" "}
-          <span class="faint">
-            (when it fired, <When at={c.since} />)
+          <Cause of={{ ...c, ...c.current }} />{" "}
+          <span class="faint unbroken">
+            ({c.current ? "fired" : "when it fired,"} <When at={c.since} />)
           </span>
-          <PresentValue condition={c.condition} queue={queues?.find((q) => q.name === c.queue)} />
+          {!c.current && !ended && <div class="faint">The present value is unknown.</div>}
         </div>
       ))}
     </>

@@ -10,7 +10,16 @@ afterEach(() => vi.unstubAllGlobals());
 const at = (seconds: number) => new Date(1.8e12 + seconds * 1000).toISOString();
 const entry = (kind: string, name: string, state: string, from = 1, to?: number) =>
   ({ kind, name, state, started_at: at(from), finished_at: to === undefined ? undefined : at(to) }) as JournalEntry;
-const base = { interruptions: [], enqueued_at: at(0), errors: [], retry_count: 0, attempt: 0, worker_id: "", reason: "" };
+const base = {
+  interruptions: [],
+  enqueued_at: at(0),
+  finished_at: at(999),
+  errors: [],
+  retry_count: 0,
+  attempt: 0,
+  worker_id: "",
+  reason: "",
+};
 const titles = (task: object, entries: JournalEntry[], more: Partial<Sources> = {}) =>
   taskEvents({ task: { ...base, ...task } as unknown as Task, entries, ...more }, 1.8e9 + 1000)
     .slice(1)

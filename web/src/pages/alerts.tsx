@@ -95,7 +95,7 @@ function Row({ alert: a }: { alert: Alert }) {
         {a.causes.length > 0 && <Tag tone="bad">Firing</Tag>}
         <AlertCauses of={a.causes} />
         {ended.length > 0 && (a.problem ? <Tag tone="warn">Ended, not delivered</Tag> : <Tag>Ended, resolution pending</Tag>)}
-        <AlertCauses of={ended} />
+        <AlertCauses of={ended} ended />
       </td>
       <td class="prose">
         {conditions(a).map((text) => (

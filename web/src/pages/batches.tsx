@@ -1,5 +1,6 @@
 import { Ban, Boxes, Lock, RotateCcw } from "lucide";
 import { post } from "../api";
+import { batchState } from "../batch-state";
 import { showTasks } from "../filter";
 import { count, duration, num, quote, word } from "../format";
 import { matchesWords, useListing } from "../listing";
@@ -26,9 +27,6 @@ const counts = (b: Batch) => ({
   dead_letter: num(b.dead_letter),
 });
 
-/** A closed batch still has unfinished tasks. */
-const stateOf = (b: Batch) => b.outcome ?? (b.state === "closed" ? "running" : b.state);
-
 function cancellationText({ batch, tasks }: CancelBatchResponse): string {
   if (num(tasks) > 0) return "Cancelling the batch";
   return batch.cancel_requested ? "Cancelled the batch" : "The batch has already ended";
@@ -41,7 +39,7 @@ export function Batches({ route }: { route: Route }) {
 
 function All({ route }: { route: Route }) {
   const query = route.query.get("q") ?? "";
-  const match = query ? (b: Batch) => matchesWords(query, b.name, b.id, stateOf(b)) : undefined;
+  const match = query ? (b: Batch) => matchesWords(query, b.name, b.id, batchState(b)) : undefined;
   const { items, error, ...footer } = useListing("batches", (page) => page.batches, { match, reversed: true });
   return (
     <Page title="Batches" actions={<SearchField route={route} label="Find a batch" />}>
@@ -72,7 +70,7 @@ function All({ route }: { route: Route }) {
                       <a href={href(["batches", b.id])}>{b.name || b.id}</a>
                     </th>
                     <td>
-                      <State of={stateOf(b)} />
+                      <State of={batchState(b)} />
                     </td>
                     <td>
                       <Share counts={counts(b)} total={num(b.total)} />
@@ -114,7 +112,7 @@ function One({ id }: { id: string }) {
       above={<a href={href("batches")}>Batches</a>}
       title={
         <>
-          {b.name || b.id} <State of={stateOf(b)} />
+          {b.name || b.id} <State of={batchState(b)} />
         </>
       }
       actions={
@@ -207,7 +205,8 @@ function Callback({ name, of }: { name: string; of: BatchCallback | undefined })
   if (!of) return null;
   return (
     <Fact name={name}>
-      {of.task_id ? <a href={href(["tasks", of.task_id])}>{of.kind || of.queue}</a> : of.kind || of.queue}{" "}
+      {of.task_id ? <a href={href(["tasks", of.task_id])}>{of.kind || of.queue}</a> : of.kind || of.queue}
+      {" · "}
       {of.state === "enqueued" ? <CallbackTask id={of.task_id} /> : <Tag tone={of.error ? "bad" : ""}>{word(of.state)}</Tag>}
       {of.error && <div class="faint">{of.error.message}</div>}
     </Fact>

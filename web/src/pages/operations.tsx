@@ -21,12 +21,17 @@ export function Operations({ route }: { route: Route }) {
 
 const ended = (o: Operation) => o.state !== "running" && o.state !== "waiting_canary";
 
-/** A filter can quote payloads, so the server hides it from a viewer. */
-const visibleFilter = ({ selection: { where = "" } }: Operation) => (where === "[redacted]" ? "" : where);
+/** A filter can quote payloads, and a cause quotes an error, so the server hides them from a viewer. */
+const visible = (text = "") => (text === "[redacted]" ? "" : text);
 
-function scope({ selection: s }: Operation): string {
-  const states = s.states?.length ? s.states.map((state) => word(state).toLowerCase()).join(", ") : "all tasks";
-  return [states, s.kind && `of kind ${s.kind}`, s.queue && `in ${s.queue}`, s.where && `where ${s.where}`].filter(Boolean).join(" ");
+const visibleFilter = (o: Operation) => visible(o.selection.where);
+
+/** Describes the selected tasks. A cause stands for a filter, which names it only by its fingerprint. */
+function scope({ selection: s, cause, excluded }: Operation): string {
+  const states = s.states?.length ? s.states.map((state) => word(state).toLowerCase()).join(", ") : "all";
+  const condition = visible(cause) ? `with errors like “${cause}”` : s.where && `where ${s.where}`;
+  const parts = [`${states} tasks`, s.kind && `of kind ${s.kind}`, s.queue && `in ${s.queue}`, condition];
+  return parts.filter(Boolean).join(" ") + (excluded ? `, except ${plural(excluded, "task")}` : "");
 }
 
 /** The expected count includes the tasks that are skipped, and their number is known only once the operation is done. */
@@ -167,6 +172,7 @@ function OperationPage({ id }: { id: string }) {
             <Fact name="Duration">{o.ended_at && duration(unix(o.ended_at) - unix(o.started_at))}</Fact>
             <Fact name="Rate">{o.rate > 0 ? `Up to ${count(o.rate)} per second` : "No limit"}</Fact>
             <Fact name={o.name.endsWith(startedHere) ? "Started by" : "Name"}>{o.name}</Fact>
+            <Fact name="Filter">{visible(o.cause) && <code class="wrap">{visibleFilter(o)}</code>}</Fact>
             <Fact name="Current matches">
               <a
                 href={showTasks({

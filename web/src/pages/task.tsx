@@ -10,7 +10,7 @@ import { href, type Route } from "../route";
 import type { Task } from "../schema";
 import { TaskActions } from "../task/actions";
 import { TaskDetails } from "../task/details";
-import { lastError, whyDead } from "../task/give-up";
+import { errorText, lastError, whyDead } from "../task/give-up";
 import { jobOf } from "../task/name";
 import { RunningStep } from "../task/running-step";
 import { TaskState } from "../task/state";
@@ -112,7 +112,7 @@ function Cause({ task }: { task: Task }) {
       <Icon of={TriangleAlert} />
       <div class="grow">
         <strong>{whyDead(task)}</strong>
-        {error?.message && <Message summary={error.summary ?? error.message} text={error.message} />}
+        {error?.message && <Message summary={error.summary ?? error.message} text={errorText(error)} />}
       </div>
     </div>
   );

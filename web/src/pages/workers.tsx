@@ -134,7 +134,8 @@ function All({ route }: { route: Route }) {
           )}
           {countedSince && (
             <p class="none">
-              Attempts are counted since a worker connected or the leader changed. The earliest count began <When at={countedSince} />.
+              Attempts are counted since a worker connected, or since the leader restarted if that is later. The earliest count began{" "}
+              <When at={countedSince} />.
             </p>
           )}
           {isScoped() && <p class="none">{hidden}</p>}

@@ -3,6 +3,7 @@
 import { History } from "lucide";
 import { useRef, useState } from "preact/hooks";
 import { get } from "../api";
+import { batchState } from "../batch-state";
 import { duration, plural, word } from "../format";
 import { Failure } from "../http";
 import { useGet, usePoll } from "../query";
@@ -46,7 +47,7 @@ async function readOutcome([page, id]: Target, signal: AbortSignal): Promise<Out
       return outcomeOf(workflow.state, workflow.created_at, workflow.ended_at);
     }
     const { batch } = await get("batches/{id}", { id }, signal);
-    return outcomeOf(batch.outcome ?? batch.state, batch.created_at, batch.ended_at);
+    return outcomeOf(batchState(batch), batch.created_at, batch.ended_at);
   } catch (e) {
     if (!(e instanceof Failure) || e.transient) throw e;
     return { state: e.status === 404 ? "not_kept" : "unknown" };

@@ -58,6 +58,7 @@ export function TaskDetails({ task: t }: { task: Task }) {
       <Fact name="Workflow">{t.workflow_id && <a href={href(["workflows", t.workflow_id])}>{workflow || t.workflow_id}</a>}</Fact>
       <Fact name="Step">{t.ref}</Fact>
       <Fact name="Batch">{t.batch_id && <a href={href(["batches", t.batch_id])}>{t.batch_id}</a>}</Fact>
+      <Fact name="Callback of">{t.callback_of && <a href={href(["batches", t.callback_of])}>Batch {t.callback_of}</a>}</Fact>
       <Fact name="Parent">{t.spawned_by && <a href={href(["tasks", t.spawned_by])}>{t.spawned_by}</a>}</Fact>
       <Fact name="Repeats">{t.retry_of && <a href={href(["tasks", t.retry_of])}>{t.retry_of}</a>}</Fact>
       <Fact name={t.state === "blocked" ? "Waits for" : "Runs after"}>

@@ -10,7 +10,16 @@ const error = (seconds: number, attempt: number, message = "boom", cause = "fail
   cause,
   worker_id: "",
 });
-const base = { interruptions: [], enqueued_at: at(0), errors: [], retry_count: 0, attempt: 0, worker_id: "", reason: "" };
+const base = {
+  interruptions: [],
+  enqueued_at: at(0),
+  finished_at: at(999),
+  errors: [],
+  retry_count: 0,
+  attempt: 0,
+  worker_id: "",
+  reason: "",
+};
 const titles = (task: Partial<Task>, more: Partial<Sources> = {}) =>
   taskEvents({ task: { ...base, ...task } as Task, ...more }, 1.8e9 + 1000)
     .slice(1)
@@ -21,6 +30,7 @@ const twice: Partial<Task> = {
   reason: "attempts_exhausted",
   attempt: 3,
   started_at: at(59),
+  finished_at: at(60),
   errors: [error(10, 1), error(20, 2), error(30, 3), error(40, 1), error(50, 2), error(60, 3, "other")],
 };
 
@@ -37,6 +47,11 @@ test("equal attempts are folded, and a manual retry separates the rounds", () =>
 test("the audit log says who retried", () => {
   const changes = [{ at: at(35), action: "correct tasks", who: "ada", target: "task A", changed: 1, error: "" } as AuditRecord];
   expect(titles(twice, { changes }).slice(0, 3)).toEqual(["Attempts 1–3 failed", "Edited and retried by ada", "Attempts 1–2 failed"]);
+});
+
+test("a change to a dead letter follows its death", () => {
+  const changes = [{ at: at(70), action: "move tasks", who: "ada", target: "task A", changed: 1 } as AuditRecord];
+  expect(titles(twice, { changes }).slice(-3)).toEqual(["Attempt 3 failed", "Dead-lettered: all attempts failed", "Moved by ada"]);
 });
 
 test("a retry of a finished task follows its end, and leads to the new task", () => {
@@ -110,6 +125,15 @@ test("a task that was requeued and then cancelled has no attempt 0, and did not 
   expect(events({ attempt: 2, errors: [error(10, 2)] }).slice(2)).toEqual(["Attempt 3 started", undefined]);
   expect(events({ attempt: 1, errors: [error(10, 1)] }).slice(2)).toEqual(["Started", undefined]);
   expect(events({ attempt: 1 })).toEqual(["Enqueued", "Attempt 1 started", "ran for 10 s"]);
+});
+
+test("an error says that its text is encrypted, and never shows the ciphertext", () => {
+  const errors = [{ ...error(10, 1, "KeyError"), detail: "AAEC" }];
+  const task = { ...base, state: "scheduled", attempt: 1, errors } as unknown as Task;
+  const { summary, text } = taskEvents({ task }, 1.8e9 + 1000)[1] ?? {};
+  expect(summary).toBe("KeyError");
+  expect(text).toMatch(/^KeyError\s+The full text is encrypted/);
+  expect(text).not.toContain("AAEC");
 });
 
 test("a cancellation says why", () => {

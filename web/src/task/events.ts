@@ -12,7 +12,7 @@ import { isSuspended, isWait, suspension } from "../journal/entries";
 import type { AuditRecord, JournalEntry, Task, TaskError } from "../schema";
 import { unix, upcoming } from "../time";
 import type { Run } from "../viewer/log";
-import { whyDead } from "./give-up";
+import { errorText, whyDead } from "./give-up";
 
 export interface TaskEvent {
   at?: string;
@@ -56,7 +56,8 @@ export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sour
     ...(task.step_errors ?? []).map((error) => unix(error.at)),
   ];
 
-  // The sort is stable, so events with the same time stay in this order.
+  const latest = present(task, now);
+  // The sort is stable, so events with the same time stay in this order. A task can be changed after its end, or be repeated.
   const past = [
     ...failures(task, audited),
     ...interruptions(task),
@@ -64,11 +65,11 @@ export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sour
     ...audited.map(change),
     ...lastStart(task, audited, waits),
     ...removedStepFailures(task, entries),
+    ...(latest.current ? [] : [latest]),
+    ...repeats.map((record) => ({ ...change(record), repeats: true })),
   ];
   past.sort((a, b) => unix(a.at) - unix(b.at));
-
-  const afterEnd = repeats.map((record) => ({ ...change(record), repeats: true }));
-  return [enqueued(task), ...omitted(task), ...past, present(task, now), ...afterEnd];
+  return [enqueued(task), ...omitted(task), ...past, ...(latest.current ? [latest] : [])];
 }
 
 /** The end of a title that names a worker, or "" if the worker is unknown. */
@@ -192,7 +193,7 @@ function failure({ first, last, workers }: Streak): TaskEvent {
     title: `${attempts} ${cause}${on(workerNames)}`,
     remark: single ? undefined : `same error, over ${between(first.at, last.at)}`,
     summary: last.summary ?? last.message,
-    text: last.message,
+    text: errorText(last),
   };
 }
 
