@@ -1,8 +1,9 @@
-// The dialogs that change the dead letters of a cause. A cause covers errors that differ in numbers and names, such as HTTP 402 and
-// HTTP 503, so they list all of its errors.
+// The dialogs that change the dead letters of a cause. A cause covers errors that differ in numbers and names, such as "exit status 2"
+// and "exit status 137", so they list all of its errors.
 
 import { useState } from "preact/hooks";
 import { requestID } from "./api";
+import { Choice } from "./bulk/choice";
 import { EditTasks } from "./bulk/edit";
 import { schedulesOf } from "./cause-schedules";
 import { CauseOrigins } from "./cause-variants";
@@ -11,6 +12,7 @@ import { count, died, plural, quote } from "./format";
 import { Operate } from "./operate";
 import { usePoll } from "./query";
 import type { DeadLetterGroup, Task } from "./schema";
+import { DependentsStay, isDeadStep } from "./task/dependents";
 import { searchAll } from "./task-search";
 import type { Range } from "./time-range";
 import { Problem } from "./ui/basics";
@@ -49,16 +51,18 @@ function variantOf({ errors, reason }: Task): Variant {
 /** Reads the last errors of all tasks that match, once. The most frequent comes first. */
 function useErrors(search: SearchParams) {
   const [key] = useState(requestID);
-  const [found, setFound] = useState({ variants: [] as Variant[], read: 0 });
+  const [found, setFound] = useState({ variants: [] as Variant[], read: 0, hasSteps: false });
   const load = async (signal: AbortSignal) => {
     const variants = new Map<string, Variant>();
     let read = 0;
+    let hasSteps = false;
     for await (const page of searchAll({ ...search, omit_payload: true }, signal)) {
       for (const variant of page.map(variantOf)) {
         variants.set(variant.text, { ...variant, tasks: (variants.get(variant.text)?.tasks ?? 0) + 1 });
       }
       read += page.length;
-      setFound({ variants: [...variants.values()].sort((a, b) => b.tasks - a.tasks || a.text.localeCompare(b.text)), read });
+      hasSteps ||= page.some((t) => isDeadStep(t) && t.reason !== "dependency_failed");
+      setFound({ variants: [...variants.values()].sort((a, b) => b.tasks - a.tasks || a.text.localeCompare(b.text)), read, hasSteps });
       if (variants.size > maxErrors) return "cut";
     }
     return "complete";
@@ -71,7 +75,7 @@ function CauseDialog({ action, group, filter: cause, range, close }: Props & { c
   // A task that dies later could have an error that the dialog has not shown.
   const filter = { ...cause, where: [...cause.where, `finished_at <= timestamp(${quote(group.last_at ?? "")})`] };
   const search = searchParams(filter, range);
-  const { variants, read, outcome, error } = useErrors(search);
+  const { variants, read, hasSteps, outcome, error } = useErrors(search);
   const several = variants.length > 1;
   const about = (
     <div class="about-cause">
@@ -98,10 +102,11 @@ function CauseDialog({ action, group, filter: cause, range, close }: Props & { c
         <CauseOrigins search={searchParams(cause, range)} />
         {[group.kind, schedulesOf(group)].filter(Boolean).map((part) => ` · ${part}`)}
       </small>
+      {action === "retry" && hasSteps && <DependentsStay />}
     </div>
   );
   const dialog = { about, waiting: !outcome && read < tasksToAwait, close };
-  if (action === "edit") return <EditTasks target={{ search }} {...dialog} />;
+  if (action === "edit") return <EditTasks choice={new Choice(search, true)} {...dialog} />;
   const what = `${group.kind || group.queue} tasks with ${several ? "these errors" : "this error"}`;
   return <Operate action={action} selection={selection(filter, range)} what={what} {...dialog} />;
 }

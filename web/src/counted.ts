@@ -2,9 +2,10 @@
 
 import { useRef, useState } from "preact/hooks";
 import { post } from "./api";
+import { finished, states } from "./filter";
 import { num } from "./format";
 import { type Loaded, useLiveCount, usePoll } from "./query";
-import type { CountOperationResponse as Count, Operation, Selection } from "./schema";
+import type { CountOperationResponse as Count, Operation, Selection, TaskState } from "./schema";
 
 type Counted = Loaded<Count> & { counting: boolean };
 
@@ -46,4 +47,24 @@ export function useCounted(action: Operation["action"], selection: Selection | n
   record(first.data);
   record(rest.data);
   return { ...first, data: best.complete ?? best.partial, counting: slow && rest.loading };
+}
+
+export interface StateCount {
+  tasks: number;
+  complete: boolean;
+  counting: boolean;
+}
+
+/** Counts a selection in each state, whatever states it names, and in all under "". The API counts live and finished tasks separately. */
+export function useStateCounts(selection: Selection, needed: { live: boolean; history: boolean }): Map<TaskState | "", StateCount> {
+  const live = useCounted("cancel", needed.live ? { ...selection, states: [] } : null, 5000);
+  const history = useCounted("delete", needed.history ? { ...selection, states: ["completed", "cancelled"] } : null, 5000);
+  const counts = new Map<TaskState | "", StateCount>();
+  for (const state of states) {
+    const { data, counting } = finished(state) ? history : live;
+    if (data) counts.set(state, { tasks: num(data.states.find((s) => s.state === state)?.tasks), complete: data.complete, counting });
+  }
+  if (!live.data || !history.data) return counts;
+  const tasks = num(live.data.matched) + num(history.data.matched);
+  return counts.set("", { tasks, complete: live.data.complete && history.data.complete, counting: live.counting || history.counting });
 }

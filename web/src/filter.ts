@@ -1,12 +1,10 @@
 // The filter of a task list. All of it is in the URL, so that it can be shared.
 
-import { useMemo } from "preact/hooks";
 import type { Params } from "./api";
 import { quote } from "./format";
 import { href, type Route } from "./route";
 import type { Selection, TaskState } from "./schema";
-import { displayZone } from "./time";
-import { type Range, resolveRange } from "./time-range";
+import type { Range } from "./time-range";
 
 export interface Filter {
   /** Empty means all states. */
@@ -58,9 +56,6 @@ export const showTasks = (f: Partial<Filter>) => filterURL("tasks", f);
 
 /** Whether the server has to look at each task, rather than at its summaries by queue, kind and state. */
 export const needsScan = (f: Filter) => Boolean(f.worker || f.signal || f.where.length || f.text || f.from || f.to);
-
-/** Resolves the filter's range once, so that a list, its counts and its bulk actions cover the same tasks. */
-export const useRange = (f: Filter): Range => useMemo(() => resolveRange(f.from, f.to, Date.now() / 1000), [f.from, f.to, displayZone()]);
 
 export function and(expressions: string[]): string {
   const parts = expressions.filter(Boolean);

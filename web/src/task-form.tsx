@@ -59,7 +59,7 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
   });
   const [title, action] = titles[use];
   const { anyway, reason, guarded } = useRetryGuard({ corrects: true });
-  const dependents = useDependents(use === "correct" ? task : undefined);
+  const dependents = useDependents(use === "correct" && task ? [task] : []);
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
   const unedited = use === "correct" && !edited;
 

@@ -13,16 +13,14 @@ import { secondsTaken } from "./task/took";
 
 export const searchPage = (params: SearchParams, signal?: AbortSignal) => get("tasks:search", params, signal);
 
-/** Yields the pages of a search, until it ends or has found `most` tasks. */
-export async function* searchAll(params: SearchParams, signal: AbortSignal, most = Infinity): AsyncGenerator<Task[]> {
-  const seen = new Set<string>(); // a task that changes state during the search can occur twice
+/** Yields the pages of a search. A task that changes state during the search can occur twice. */
+export async function* searchAll(params: SearchParams, signal: AbortSignal): AsyncGenerator<Task[]> {
   let cursor = "";
   do {
-    const page = await searchPage({ ...params, limit: Math.min(most, 1000), cursor }, signal);
-    for (const t of page.tasks) seen.add(t.id);
+    const page = await searchPage({ ...params, limit: 1000, cursor }, signal);
     yield page.tasks;
     cursor = page.next_cursor;
-  } while (cursor && seen.size < most);
+  } while (cursor);
 }
 
 /** Appends a page to a list. A task that changed state during the search can occur twice; its later version wins. */

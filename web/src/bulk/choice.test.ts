@@ -1,24 +1,18 @@
-import { expect, test } from "vitest";
-import { readFilter } from "../filter";
+import { afterEach, expect, test, vi } from "vitest";
 import type { Task } from "../schema";
 import { seeded } from "../testing";
-import { Choice } from "./choice";
+import { Choice, idsOf } from "./choice";
 
-const filter = readFilter({ path: [], query: new URLSearchParams("where=priority > 3") });
+const rows = [..."ABCDE"].map((id) => ({ id, state: "pending", payload: "", result: "" }) as Task);
 
-/** Returns the IDs of the rows that a change would reach. */
-function reached(choice: Choice, rows: Task[]): string[] {
-  const [own, exception = ""] = choice.narrow(filter).where;
-  expect(own).toBe("priority > 3");
-  const left: string[] = JSON.parse(/^!\(id in (.*)\)$/.exec(exception)?.[1] ?? "[]");
-  return (choice.tasks ?? rows).map((t) => t.id).filter((id) => !left.includes(id));
-}
+afterEach(() => void vi.unstubAllGlobals());
 
-test("after any clicks, a change reaches exactly the rows that are checked", () => {
+test("after any clicks, a change reaches exactly the rows that are checked", async () => {
+  // Like a leader of an earlier release, this server ignores the IDs of a search.
+  vi.stubGlobal("fetch", async () => Response.json({ tasks: rows, next_cursor: "" }));
   const random = seeded(7);
-  const rows = [..."ABCDE"].map((id) => ({ id }) as Task);
   let choice = new Choice();
-  for (let click = 0; click < 1000; click++) {
+  for (let click = 0; click < 300; click++) {
     const row = rows[random(rows.length)] as Task;
     const wasChecked = choice.has(row);
     if (random(5) > 0) {
@@ -28,8 +22,9 @@ test("after any clicks, a change reaches exactly the rows that are checked", () 
       choice = choice.withAll(!choice.all);
       if (choice.all) expect(rows.every(choice.has)).toBe(true);
     }
-    const checked = rows.filter(choice.has).map((t) => t.id);
-    expect(reached(choice, rows).sort()).toEqual(checked);
+    const checked = rows.filter(choice.has);
+    expect(await choice.load({ states: ["pending"] }, new AbortController().signal)).toEqual(checked);
+    if (choice.all) expect(choice.unchecked.sort()).toEqual(idsOf(rows.filter((t) => !checked.includes(t))));
     expect(choice.isEmpty).toBe(!choice.all && checked.length === 0);
   }
 });

@@ -5,28 +5,15 @@ import { post } from "../api";
 import { count, decodeExactly, encode, plural } from "../format";
 import type { Task } from "../schema";
 import { keepsWaiting } from "../task/retry-guard";
-import { show } from "../ui/dialog";
 import { Field } from "../ui/field";
 import { isJSON } from "../viewer/json";
+import { oldestFirst } from "./choice";
 import { EditPreview } from "./edit-preview";
-import {
-  editedJSON,
-  fieldsOf,
-  leavesOf,
-  type PayloadEdit,
-  type PayloadField,
-  replace,
-  replacementsOf,
-  typeChange,
-  typedJSON,
-} from "./payload-fields";
-import type { Step } from "./run";
-import { editable, inChunks, loadTarget, parentsFirst, type Target, unchanged } from "./target";
-import { type DialogProps, TargetForm, useTarget } from "./target-form";
+import { BulkForm, type DialogProps, editable, useChosen } from "./form";
+import { fieldsOf, leavesOf, type PayloadEdit, type PayloadField, replace, replacementsOf, typeChange, typedJSON } from "./payload-fields";
+import { inChunks, type Plan } from "./run";
 import { ValueInput } from "./value-input";
 import "./edit.css";
-
-export const editTasks = (target: Target) => show((close) => <EditTasks target={target} close={close} />);
 
 const maxFields = 30;
 
@@ -40,29 +27,26 @@ function parse(task: Task) {
 
 type Parsed = ReturnType<typeof parse>;
 
-const changes = (parsed: Parsed[], edit: PayloadEdit) =>
-  parsed.map((p) => ({ ...p, replacements: replacementsOf(p.text, edit, p.leaves) })).filter((p) => p.replacements.length > 0);
+const withEdit = (p: Parsed, edit: PayloadEdit) => ({ ...p, replacements: replacementsOf(p.text, edit, p.leaves) });
 
-/** Throws if the edit would undo a change that someone has made to the same field of a task. */
-function checkConflicts(shown: Parsed[], current: Parsed[], edit: PayloadEdit) {
-  const shownLeaves = new Map(shown.map((p) => [p.task.id, p.leaves]));
-  for (const { task, leaves } of current) {
-    for (const path of edit.values.keys()) {
-      const before = shownLeaves.get(task.id)?.findLast((leaf) => leaf.path === path);
-      const now = leaves.findLast((leaf) => leaf.path === path);
-      // A value that is already stored, as after a lost response, undoes nothing.
-      if (now?.json === before?.json || now?.json === (before && editedJSON(before, edit))) continue;
-      throw new Error(
-        `Field ${path} of task ${task.id} has changed since you opened the dialog, so nothing was saved. Cancel and open it again.`,
-      );
-    }
-  }
+/** Edits the task's current payload, and so keeps what others have changed since the dialog opened. */
+function correction(task: Task, edit: PayloadEdit) {
+  const { text, isPlain, replacements } = withEdit(parse(task), edit);
+  const edited = replace(text, replacements);
+  return { id: task.id, payload: encode(isPlain ? JSON.parse(edited) : edited) };
 }
 
-export function EditTasks(dialog: DialogProps) {
-  const { target } = dialog;
-  const loaded = useTarget(target, { states: editable, payloads: true });
-  const parsed = useMemo(() => (loaded.data ?? []).map(parse), [loaded.data]);
+/** Whether the edit would undo a change that someone has made to the same field of a task. */
+function overwrites(shown: Parsed, now: Task, edit: PayloadEdit): boolean {
+  if (now.payload === shown.task.payload) return false;
+  const { leaves } = parse(now);
+  const jsonAt = (path: string, leaves: Parsed["leaves"]) => leaves.findLast((leaf) => leaf.path === path)?.json;
+  return leaves.length === 0 || [...edit.values.keys()].some((path) => jsonAt(path, leaves) !== jsonAt(path, shown.leaves));
+}
+
+export function EditTasks({ choice, ...dialog }: DialogProps) {
+  const chosen = useChosen(choice, { states: editable, payloads: true });
+  const parsed = useMemo(() => (chosen.data ?? []).map(parse), [chosen.data]);
   const fields = useMemo(() => fieldsOf(parsed.map((p) => p.leaves)), [parsed]);
   const [typed, setTyped] = useState(new Map<string, string>());
   const [added, setAdded] = useState({ name: "", value: "" });
@@ -76,27 +60,18 @@ export function EditTasks(dialog: DialogProps) {
     return { values, added };
   }, [fields, typed, added]);
   const [fieldFilter, setFieldFilter] = useState("");
-  const [choice, choose] = useState<boolean>();
-  const retry = choice ?? (parsed.length > 0 && parsed.every((p) => p.task.state === "dead_letter"));
-  const changed = useMemo(() => changes(parsed, edit), [parsed, edit]);
-
-  const plan = async (shown: Task[], signal: AbortSignal): Promise<Step[]> => {
-    // The tasks are read again, so that the edit keeps what others have changed since the dialog opened.
-    const current = parentsFirst(unchanged(shown, await loadTarget(target, loaded.reading, signal))).map(parse);
-    checkConflicts(parsed, current, edit);
-    const all = changes(current, edit).map((p) => {
-      const edited = replace(p.text, p.replacements);
-      return { ...p.task, payload: encode(p.isPlain ? JSON.parse(edited) : edited) };
-    });
+  const [retryWanted, setRetryWanted] = useState<boolean>();
+  const retry = retryWanted ?? (parsed.length > 0 && parsed.every((p) => p.task.state === "dead_letter"));
+  const changed = useMemo(() => parsed.map((p) => withEdit(p, edit)).filter((p) => p.replacements.length > 0), [parsed, edit]);
+  const changedByID = new Map(changed.map((p) => [p.task.id, p]));
+  const isLeftOut = (t: Task) => {
+    const shown = changedByID.get(t.id);
+    return !shown || overwrites(shown, t, edit);
+  };
+  const send: Plan["send"] = (tasks, request_id, signal) => {
+    const corrections = oldestFirst(tasks).map((t) => correction(t, edit));
     const guard = retry && { keep_dependencies: true, unfinished_only: true };
-    return inChunks(
-      all,
-      (chunk, request_id, signal) => {
-        const corrections = chunk.map(({ id, payload }) => ({ id, payload }));
-        return post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id, ...guard }, signal);
-      },
-      (t) => t.payload.length,
-    );
+    return post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id, ...guard }, signal);
   };
   const type = (field: PayloadField, text: string | undefined) => {
     const next = new Map(typed);
@@ -107,20 +82,20 @@ export function EditTasks(dialog: DialogProps) {
   const [example] = changed;
   const waiting = retry ? changed.filter((p) => keepsWaiting(p.task)).length : 0;
   const retriesAll = retry && waiting === 0;
-  const unaffected = parsed.length - changed.length;
   const unreadable = parsed.filter((p) => p.leaves.length === 0).length;
   return (
-    <TargetForm
+    <BulkForm
       {...dialog}
       title="Edit payloads"
       verb={retriesAll ? "Edit and retry" : "Edit"}
       done={retriesAll ? "Edited and retried" : "Edited"}
       blocked={edit.values.size < typed.size}
-      loaded={loaded}
-      tasks={changed.map((p) => p.task)}
+      chosen={chosen}
+      leaveOut={[{ applies: isLeftOut, why: example && "the edit changes nothing" }]}
       needs={retry ? "CorrectTasks" : "EditTasks"}
       retries={retry}
-      plan={plan}
+      split={(tasks) => inChunks(oldestFirst(tasks), undefined, (t) => correction(t, edit).payload.length)}
+      send={send}
     >
       {unreadable > 0 && (
         <p>
@@ -161,16 +136,15 @@ export function EditTasks(dialog: DialogProps) {
       ) : (
         fields.length > 0 && <p class="faint">Change a field to set it in every payload that has it.</p>
       )}
-      {example && unaffected > 0 && <p>{plural(unaffected, "task is", "tasks are")} left out because the edit changes nothing.</p>}
       <label class="check">
-        <input type="checkbox" checked={retry} onChange={(e) => choose(e.currentTarget.checked)} />
+        <input type="checkbox" checked={retry} onChange={(e) => setRetryWanted(e.currentTarget.checked)} />
         <span>
           Run the tasks now
           <small>Otherwise each task keeps its state and run time. The previous payload is not kept.</small>
         </span>
       </label>
       {waiting > 0 && <p>{plural(waiting, "task is", "tasks are")} edited but not run now: a retry does not end a sleep or a wait.</p>}
-    </TargetForm>
+    </BulkForm>
   );
 }
 

@@ -4,12 +4,12 @@ import { useState } from "preact/hooks";
 import { saveFile } from "../download";
 import { states } from "../filter";
 import { decode, encode, plural } from "../format";
-import type { Task } from "../schema";
+import type { Task, TaskError } from "../schema";
 import { taskOptions } from "../task-options";
-import { Form, show } from "../ui/dialog";
+import { Form } from "../ui/dialog";
 import { isJSON } from "../viewer/json";
-import { idsOf, type Target } from "./target";
-import { type DialogProps, TargetSummary, useTarget } from "./target-form";
+import { idsOf, oldestFirst } from "./choice";
+import { ChosenSummary, type DialogProps, useChosen } from "./form";
 
 /** The fields of a record, apart from the options, errors, payload and result. An import rejects unknown fields. */
 const recordFields = `id queue kind state reason attempt retry_count worker_deaths worker_id enqueued_at run_at started_at finished_at
@@ -24,11 +24,15 @@ function bytesMember(name: string, base64: string): string {
   return exact ? `,"${name}":${text}` : `,"${name}_base64":"${base64}"`;
 }
 
+function errorRecord({ at, attempt, cause, message, worker_id, ...e }: TaskError & { detail?: string; detail_dropped?: boolean }) {
+  return { at, attempt, cause, message, worker_id, detail_base64: e.detail, detail_dropped: e.detail_dropped };
+}
+
 export function exportLine(t: Task): string {
   const kept = new Set<string>([...recordFields, ...taskOptions]);
   const record = {
     ...Object.fromEntries(Object.entries(t).filter(([name, value]) => kept.has(name) && value !== "")),
-    errors: t.errors.map(({ at, attempt, cause, message, worker_id }) => ({ at, attempt, cause, message, worker_id })),
+    errors: t.errors.map(errorRecord),
     dependencies: t.dependencies.map(({ task_id, when }) => ({ task_id, when })),
     on_parent_failure: t.dependencies.length ? t.on_parent_failure : undefined,
   };
@@ -43,21 +47,17 @@ export function exportRefusal(t: Task): string | undefined {
 
 const namedTasks = 5;
 
-export const exportTasks = (target: Target) => show((close) => <Export target={target} close={close} />);
-
-function Export({ target, close }: DialogProps) {
-  const loaded = useTarget(target, { states, payloads: true, same: () => true });
+export function ExportTasks({ choice, close }: DialogProps) {
+  const chosen = useChosen(choice, { states, payloads: true, same: () => true });
   const [leaveOut, setLeaveOut] = useState(false);
-  const refused = loaded.data?.filter(exportRefusal) ?? [];
-  const tasks = leaveOut ? loaded.data?.filter((t) => !exportRefusal(t)) : loaded.data;
-  const run = async () => {
-    const lines = [...(tasks ?? [])].sort((a, b) => (a.id < b.id ? -1 : 1)).map(exportLine); // dependencies come first
-    saveFile("tasks.jsonl", new Blob(lines, { type: "application/jsonl" }));
-  };
-  const action = tasks?.length ? `Download ${plural(tasks.length, "task")}` : "Download";
+  const loaded = chosen.data ?? [];
+  const refused = loaded.filter(exportRefusal);
+  const tasks = leaveOut ? loaded.filter((t) => !exportRefusal(t)) : loaded;
+  const run = async () => saveFile("tasks.jsonl", new Blob(oldestFirst(tasks).map(exportLine), { type: "application/jsonl" }));
+  const action = tasks.length ? `Download ${plural(tasks.length, "task")}` : "Download";
   return (
-    <Form title="Export tasks" action={action} blocked={!tasks?.length || (refused.length > 0 && !leaveOut)} close={close} run={run}>
-      <TargetSummary of={loaded} tasks={tasks ?? []} />
+    <Form title="Export tasks" action={action} blocked={!tasks.length || (refused.length > 0 && !leaveOut)} close={close} run={run}>
+      <ChosenSummary of={chosen} tasks={tasks} />
       {[...new Set(refused.map(exportRefusal))].map((refusal) => (
         <p key={refusal} class="error">
           {refusal}

@@ -5,7 +5,7 @@ import { finished } from "../filter";
 import { num, plural } from "../format";
 import { usePoll } from "../query";
 import type { CountOperationResponse, Task } from "../schema";
-import { maxIDs } from "./target";
+import { maxIDs } from "./choice";
 
 const parentsOf = (t: Task) => [...t.dependencies.map((d) => d.task_id), ...(t.failure ? [t.failure.task_id] : [])];
 

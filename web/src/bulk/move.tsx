@@ -3,16 +3,13 @@ import { may } from "../access";
 import { post } from "../api";
 import { useQueues } from "../listing";
 import { readName } from "../name";
-import { show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
 import { TextField } from "../ui/field";
-import { editable, idsOf, inChunks, type Target } from "./target";
-import { type DialogProps, TargetForm, useTarget } from "./target-form";
+import { idsOf } from "./choice";
+import { BulkForm, type DialogProps, editable, useChosen } from "./form";
 
-export const moveTasks = (target: Target) => show((close) => <Move target={target} close={close} />);
-
-function Move(dialog: DialogProps) {
-  const loaded = useTarget(dialog.target, { states: editable });
+export function MoveTasks({ choice, ...dialog }: DialogProps) {
+  const chosen = useChosen(choice, { states: editable });
   const { values, bind } = useDraft({ queue: "" });
   const queue = readName(values.queue);
   const { items: queues, complete } = useQueues();
@@ -20,16 +17,16 @@ function Move(dialog: DialogProps) {
   // The list has only the queues that the user may see.
   const isNew = queue && complete && may("MoveTasks", queue) && !queues?.some((q) => q.name === queue);
   return (
-    <TargetForm
+    <BulkForm
       {...dialog}
       title="Move tasks"
       verb="Move"
       done="Moved"
       blocked={!queue}
-      loaded={loaded}
+      chosen={chosen}
       needs="MoveTasks"
       leaveOut={[{ applies: (t) => t.queue === queue, why: "already in this queue" }]}
-      plan={(tasks) => inChunks(tasks, (chunk, request_id, signal) => post("tasks:move", { ids: idsOf(chunk), queue, request_id }, signal))}
+      send={(tasks, request_id, signal) => post("tasks:move", { ids: idsOf(tasks), queue, request_id }, signal)}
     >
       <TextField
         label="Queue"
@@ -43,6 +40,6 @@ function Move(dialog: DialogProps) {
           <option key={q.name} value={q.name} />
         ))}
       </datalist>
-    </TargetForm>
+    </BulkForm>
   );
 }

@@ -88,7 +88,7 @@ function respell(json: string, text: string): string {
 }
 
 /** Returns what an edit makes of a leaf. */
-export function editedJSON({ path, json }: Leaf, { values }: PayloadEdit): string {
+function editedJSON({ path, json }: Leaf, { values }: PayloadEdit): string {
   const next = values.get(path) ?? json;
   return next !== json && typeOf(json) === "string" && typeOf(next) === "string" ? respell(json, JSON.parse(next)) : next;
 }

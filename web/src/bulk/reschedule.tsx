@@ -5,46 +5,45 @@ import { isSuspended } from "../journal/entries";
 import type { Task } from "../schema";
 import { isAsShown } from "../task/shown";
 import { displayZone, fromInput, unix } from "../time";
-import { show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
 import { NumberField, TextField } from "../ui/field";
-import { fewTasks, hasConditions, parallel, type Target } from "./target";
-import { type DialogProps, TargetForm, useTarget } from "./target-form";
+import { BulkForm, type DialogProps, useChosen } from "./form";
+import { inChunks, type Plan } from "./run";
 
-export const rescheduleTasks = (target: Target) => show((close) => <Reschedule target={target} close={close} />);
+/** The API reschedules one task per request. This many requests are in flight at a time. */
+const parallel = 4;
 
 const isDueAsShown = (shown: Task, now: Task) => isAsShown(shown, now) && now.run_at === shown.run_at;
 
-function Reschedule(dialog: DialogProps) {
-  const loaded = useTarget(dialog.target, { states: ["scheduled", "pending"], same: isDueAsShown });
+export function RescheduleTasks({ choice, ...dialog }: DialogProps) {
+  const chosen = useChosen(choice, { states: ["scheduled", "pending"], same: isDueAsShown });
   const { values, bind } = useDraft({ time: "", priority: "" });
   const { time, priority } = values;
   const run_at = fromInput(time);
   const change = { ...(run_at && { run_at }), ...(priority && { priority: Number(priority) }) };
-  // The API reschedules one task per request, so it reports the refusal of a task as the failure of the request.
-  const reschedule = ({ id }: Task, request_id: string, signal: AbortSignal) =>
-    post("tasks/{id}:reschedule", { id, ...change, request_id }, signal).then(
-      () => ({ results: [{}] }),
-      (e) => {
-        const { transient, status, message, reason } = toFailure(e);
-        if (transient || status === 401 || status === 403) throw e;
-        return { results: [{ error: { code: status, message, reason } }] };
-      },
-    );
-  const sleeping = loaded.data?.filter(isSuspended).length ?? 0;
+  const send: Plan["send"] = async (tasks, request, signal) => {
+    const reschedule = ({ id }: Task) => post("tasks/{id}:reschedule", { id, ...change, request_id: `${request}-${id}` }, signal);
+    const failures = await Promise.all(tasks.map((task) => reschedule(task).then(() => undefined, toFailure)));
+    // Any other failure concerns only its task.
+    const isForbidden = failures.every((f) => f?.status === 401 || f?.status === 403);
+    const fatal = failures.find((f) => f?.transient || isForbidden);
+    if (fatal) throw fatal;
+    return { results: failures.map((f) => ({ error: f && { code: f.status, message: f.message, reason: f.reason } })) };
+  };
+  const sleeping = chosen.data?.filter(isSuspended).length ?? 0;
   const past = run_at && unix(run_at) < Date.now() / 1000;
   return (
-    <TargetForm
+    <BulkForm
       {...dialog}
       title="Reschedule tasks"
       verb="Reschedule"
       done="Rescheduled"
       blocked={!run_at && !priority}
-      loaded={loaded}
+      chosen={chosen}
       needs="RescheduleTask"
       leaveOut={[{ applies: (t) => !run_at && t.priority === change.priority, why: "the priority is the same" }]}
-      plan={(tasks) => tasks.map((task) => ({ tasks: [task], send: (_, request, signal) => reschedule(task, request, signal) }))}
-      pace={{ parallel, checked: hasConditions(dialog.target.search) ? fewTasks : parallel }} // such a check scans the queue
+      split={(tasks) => inChunks(tasks, parallel)}
+      send={send}
     >
       {sleeping > 0 && (
         <p>
@@ -64,6 +63,6 @@ function Reschedule(dialog: DialogProps) {
         problem={Number(priority) > 9 && "must be 0 to 9."}
         {...bind("priority")}
       />
-    </TargetForm>
+    </BulkForm>
   );
 }

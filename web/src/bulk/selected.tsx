@@ -6,35 +6,33 @@ import { post } from "../api";
 import { plural } from "../format";
 import type { Task, TaskState } from "../schema";
 import { keepsWaiting, unfinishedOnly } from "../task/retry-guard";
-import { show } from "../ui/dialog";
-import type { Step } from "./run";
-import { idsOf, inChunks, parentsFirst, type Target } from "./target";
-import { type DialogProps, TargetForm, useTarget } from "./target-form";
+import { idsOf, oldestFirst } from "./choice";
+import { BulkForm, type DialogProps, useChosen } from "./form";
+import { inChunks, type Plan } from "./run";
 
-interface Action {
+interface Action extends Pick<Plan, "done" | "send"> {
   verb: string;
-  done: string;
   text: string;
   states: TaskState[];
   needs: Method;
-  plan: (tasks: Task[]) => Step[];
+  split?: (tasks: Task[]) => Task[][];
 }
 
-const retryable: TaskState[] = ["scheduled", "blocked", "dead_letter", "completed", "cancelled"];
+/** Deleting a task changes those that it blocks, so they come first. */
+const deletable: TaskState[] = ["blocked", "scheduled", "pending", "dead_letter", "completed", "cancelled"];
 
 export const actions = {
   retry: {
     verb: "Retry",
     done: "Retried",
     text: "The tasks run now, with a new set of attempts.",
-    states: retryable,
+    states: ["scheduled", "blocked", "dead_letter", "completed", "cancelled"],
     needs: "RetryTasks",
-    plan: (tasks) =>
-      [true, undefined, false].flatMap((unfinished_only) =>
-        inChunks(parentsFirst(tasks.filter((t) => unfinishedOnly(t) === unfinished_only)), (chunk, request_id, signal) =>
-          post("tasks:retry", { ids: idsOf(chunk), request_id, unfinished_only, keep_dependencies: true }, signal),
-        ),
-      ),
+    split: (tasks) => [true, undefined, false].flatMap((only) => inChunks(oldestFirst(tasks.filter((t) => unfinishedOnly(t) === only)))),
+    send(tasks, request_id, signal) {
+      const guard = { unfinished_only: tasks[0] && unfinishedOnly(tasks[0]), keep_dependencies: true };
+      return post("tasks:retry", { ids: idsOf(oldestFirst(tasks)), request_id, ...guard }, signal);
+    },
   },
   cancel: {
     verb: "Cancel",
@@ -42,48 +40,42 @@ export const actions = {
     text: "Workers are told to stop the tasks that are running.",
     states: ["scheduled", "blocked", "pending", "running", "dead_letter"],
     needs: "CancelTasks",
-    plan: (tasks) => inChunks(tasks, (chunk, request_id, signal) => post("tasks:cancel", { ids: idsOf(chunk), request_id }, signal)),
+    send: (tasks, request_id, signal) => post("tasks:cancel", { ids: idsOf(tasks), request_id }, signal),
   },
   delete: {
     verb: "Delete",
     done: "Deleted",
     text: "The tasks and their payloads are deleted permanently.",
-    states: ["scheduled", "blocked", "pending", "dead_letter", "completed", "cancelled"],
+    states: deletable,
     needs: "DeleteTasks",
-    plan: (tasks) =>
-      [...new Set(tasks.map((t) => t.state))].flatMap((only_state) =>
-        inChunks(
-          tasks.filter((t) => t.state === only_state),
-          (chunk, request_id, signal) => post("tasks:delete", { ids: idsOf(chunk), only_state, request_id }, signal),
-        ),
-      ),
+    split: (tasks) => deletable.flatMap((state) => inChunks(tasks.filter((t) => t.state === state))),
+    send: (tasks, request_id, signal) => post("tasks:delete", { ids: idsOf(tasks), only_state: tasks[0]?.state, request_id }, signal),
   },
 } satisfies Record<string, Action>;
 
 export type ActionName = keyof typeof actions;
 
-export const changeSelected = (name: ActionName, target: Target) => show((close) => <Change name={name} target={target} close={close} />);
-
-function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
-  const { verb, done, text, states, needs, plan }: Action = actions[name];
-  const loaded = useTarget(dialog.target, { states });
-  const { data } = loaded;
+export function ChangeTasks({ name, choice, ...dialog }: DialogProps & { name: ActionName }) {
+  const { text, states, ...action }: Action = actions[name];
+  const chosen = useChosen(choice, { states });
   const [again, setAgain] = useState(false);
-  const inState = (state: TaskState) => (name === "retry" && data ? data.filter((t) => t.state === state).length : 0);
-  const [completed, cancelled] = [inState("completed"), inState("cancelled")];
+  const retries = name === "retry";
+  const inState = (state: TaskState) => (retries && chosen.data ? chosen.data.filter((t) => t.state === state).length : 0);
+  const completed = inState("completed");
+  const cancelled = inState("cancelled");
+  const notRetried = [
+    { applies: keepsWaiting, why: "a retry does not end a sleep or a wait" },
+    { applies: (t: Task) => t.state === "completed" && !again },
+  ];
   return (
-    <TargetForm
+    <BulkForm
       {...dialog}
-      title={`${verb} the selected tasks`}
-      verb={verb}
-      done={done}
-      danger={name !== "retry"}
-      loaded={loaded}
-      tasks={completed > 0 && !again ? data?.filter((t) => t.state !== "completed") : data}
-      needs={needs}
-      retries={name === "retry"}
-      leaveOut={name === "retry" ? [{ applies: keepsWaiting, why: "a retry does not end a sleep or a wait" }] : []}
-      plan={plan}
+      {...action}
+      title={`${action.verb} the selected tasks`}
+      danger={!retries}
+      chosen={chosen}
+      retries={retries}
+      leaveOut={retries ? notRetried : []}
     >
       <p>{text}</p>
       {cancelled > 0 && <p>{plural(cancelled, "cancelled task is", "cancelled tasks are")} enqueued again.</p>}
@@ -96,6 +88,6 @@ function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
           </span>
         </label>
       )}
-    </TargetForm>
+    </BulkForm>
   );
 }

@@ -1,48 +1,34 @@
 // Ties a BulkRun to its dialog.
 
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { useClosed } from "../ui/closed";
 import { note } from "../ui/notes";
-import type { BulkRun, Pace } from "./run";
-
-interface Options {
-  /** Creates the run. It may read from the server, but changes nothing. */
-  prepare: (signal: AbortSignal) => Promise<BulkRun>;
-  pace: Pace;
-  /** Called when a run that had an effect ends or is interrupted. */
-  changed?: () => void;
-}
+import { BulkRun, type Plan } from "./run";
 
 /**
  * Returns the function that submits a bulk change. Closing the dialog stops the change, and a notification says how far it got. A run
- * that fails after it had an effect is kept, and the next submission continues it.
+ * that fails after it had an effect is kept, and the next submission continues it. `changed` is called whenever such a run stops.
  */
-export function useRun({ prepare, pace, changed }: Options) {
+export function useRun(plan: () => Plan, changed?: () => void) {
   const closed = useClosed();
-  const run = useRef<BulkRun>(undefined);
-  const [busy, setBusy] = useState(false);
-  const [, render] = useState(0);
-  useLayoutEffect(() => {
-    if (!busy) return;
+  const [state, setState] = useState<{ run?: BulkRun; busy?: boolean }>({});
+  const submit = async () => {
+    const run = state.run ?? new BulkRun(plan());
+    const progressed = () => setState({ run, busy: true });
     const confirmUnload = (e: Event) => e.preventDefault(); // a closed tab could not say how far it got
     addEventListener("beforeunload", confirmUnload);
-    return () => removeEventListener("beforeunload", confirmUnload);
-  }, [busy]);
-
-  const submit = async () => {
-    setBusy(true);
+    progressed();
     try {
-      run.current ??= await prepare(closed);
-      await run.current.proceed(pace, closed, () => render((n) => n + 1));
-      if (run.current.finished && !run.current.hasEffect) throw new Error(run.current.summary());
+      await run.proceed(closed, progressed);
+      if (run.finished && !run.hasEffect) throw new Error(run.summary());
+      return run.finished;
     } finally {
-      const ended = run.current;
-      if (!ended?.hasEffect) run.current = undefined;
-      setBusy(false);
-      if (ended?.hasEffect) changed?.();
-      if (ended?.finished && (ended.hasEffect || closed.aborted)) note(ended.summary(), ended.changed < ended.total);
-      else if (closed.aborted) note(`Stopped. ${ended?.summary() ?? "No task was changed."}`, true);
+      removeEventListener("beforeunload", confirmUnload);
+      setState(run.hasEffect ? { run } : {});
+      if (run.hasEffect) changed?.();
+      if (run.finished && (run.hasEffect || closed.aborted)) note(run.summary(), run.changed < run.total);
+      else if (closed.aborted) note(`Stopped. ${run.summary()}`, true);
     }
   };
-  return { submit, busy, run: run.current };
+  return { ...state, submit };
 }

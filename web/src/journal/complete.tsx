@@ -5,6 +5,7 @@ import { may } from "../access";
 import { post } from "../api";
 import { encode, isEncrypted } from "../format";
 import type { Task } from "../schema";
+import { useDependents } from "../task/dependents";
 import { Button } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
@@ -30,10 +31,12 @@ export function CompleteButton({ task, name }: Props) {
 function CompleteForm({ task, name, close }: Props & { close: () => void }) {
   const { values, bind } = useDraft({ result: "" });
   const result = values.result.trim();
+  const dependents = useDependents([task]);
   const run = async (request_id: string) => {
     if (!isJSON(result)) throw new Error("result is not valid JSON. Check for missing double quotes and trailing commas.");
     // Bytes keep large numbers exact, unlike result_json.
     await post("tasks/{task_id}:complete-step", { task_id: task.id, name, result: encode(result), request_id });
+    await dependents.retry(request_id);
   };
   const hint = `JSON, or null if the step returns nothing.${isEncrypted(task.payload ?? "") ? " The dashboard does not encrypt it." : ""}`;
   return (
@@ -41,7 +44,7 @@ function CompleteForm({ task, name, close }: Props & { close: () => void }) {
       title="Complete this step by hand?"
       action="Complete the step"
       done="Completed the step"
-      blocked={!result}
+      blocked={!result || dependents.loading}
       run={run}
       close={close}
     >
@@ -50,6 +53,7 @@ function CompleteForm({ task, name, close }: Props & { close: () => void }) {
         {task.state === "dead_letter" && " The dead letter is retried, unless another of its steps can be completed too."}
       </p>
       <TextField label="Result" name="result" hint={hint} rows={6} {...bind("result")} />
+      {dependents.offer}
     </Form>
   );
 }

@@ -7,6 +7,7 @@ import { plural } from "../format";
 import { toFailure } from "../http";
 import { go, href } from "../route";
 import type { JournalEntry, Task } from "../schema";
+import { useDependents } from "../task/dependents";
 import { GuardWarning, useRetryGuard } from "../task/retry-guard";
 import { requireAsShown } from "../task/shown";
 import { Form, show } from "../ui/dialog";
@@ -24,6 +25,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
   const lost = `${plural(removed.length, "entry", "entries")}: ${listNames(removed)}`;
   const ended = finished(task.state);
   const { anyway, reason, guarded } = useRetryGuard();
+  const dependents = useDependents([task]);
   const run = async (request_id: string) => {
     await requireAsShown(task, request_id);
     const request = { task_id: task.id, name, only, signals, request_id };
@@ -31,6 +33,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
       if (toFailure(e).reason === "signal_received") setRefused(true);
       throw e;
     });
+    await dependents.retry(request_id);
     if (task_id !== task.id) go(href(["tasks", task_id]));
     return task_id;
   };
@@ -39,7 +42,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
       title={only ? "Retry only this step?" : "Retry from this step?"}
       action={anyway ? "Run anyway" : "Retry"}
       danger
-      blocked={hasSignals && !signals}
+      blocked={(hasSignals && !signals) || dependents.loading}
       done={(id) => (id === task.id ? "Retried the task" : "Enqueued a new task")}
       run={run}
       close={close}
@@ -67,6 +70,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
         </p>
       )}
       {unfinishedChildren > 0 && <p>{plural(unfinishedChildren, "unfinished child", "unfinished children")} will be cancelled.</p>}
+      {dependents.offer}
     </Form>
   );
 }

@@ -9,27 +9,23 @@ import type { Failure } from "../http";
 import { keepAge, useHeld, usePoll } from "../query";
 import { go, href, type Route } from "../route";
 import type { AuditRecord, ListAuditResponse } from "../schema";
+import { dayTime, unix } from "../time";
+import { asChosen, useRange } from "../time-range";
 import { Button, Empty, Panel, Pending, Problem, Tag, When } from "../ui/basics";
 import { AsOf, SearchField } from "../ui/listing";
 import "./audit.css";
 
 type AuditPage = Pick<ListAuditResponse, "records" | "next">;
 
-const spans: [id: string, name: string, seconds: number][] = [
-  ["", "Any time", 0],
-  ["1h", "Last hour", 3600],
-  ["24h", "Last day", 86400],
-  ["7d", "Last 7 days", 7 * 86400],
-  ["30d", "Last 30 days", 30 * 86400],
-];
+const spans: Record<string, string> = { "": "Any time", "1h": "Last hour", "24h": "Last day", "7d": "Last 7 days", "30d": "Last 30 days" };
 
 type AuditFilter = Record<"who" | "action" | "target" | "since", string>;
 
-const read = ({ query }: Route): AuditFilter => ({
+const read = ({ query }: Route, since: string): AuditFilter => ({
   who: query.get("who") ?? "",
   action: query.get("action") ?? "",
   target: query.get("target") ?? "",
-  since: spans.some(([id]) => id === query.get("since")) ? (query.get("since") ?? "") : "",
+  since,
 });
 
 /** Returns the filter for exactly one user. Without the quotes, it would match part of a name. */
@@ -37,16 +33,16 @@ export const onlyUser = (name: string) => `"${name}"`;
 
 /** Returns the next records, which are none only at the end of the log. The server cannot compare whole names. */
 async function page(s: AuditFilter, before: string, signal?: AbortSignal): Promise<AuditPage> {
-  const seconds = spans.find(([id]) => id === s.since)?.[2];
-  const since = seconds ? new Date(Date.now() - seconds * 1000).toISOString() : "";
   const exact = /^"(.*)"$/s.exec(s.who)?.[1];
-  const { records: all, next } = await get("audit", { ...s, who: exact ?? s.who, since, before, limit: 100 }, signal);
+  const { records: all, next } = await get("audit", { ...s, who: exact ?? s.who, before, limit: 100 }, signal);
   const records = all.filter((r) => exact === undefined || r.who === exact);
   return records.length > 0 || next === "0" ? { records, next } : page(s, next, signal);
 }
 
 export function Audit({ route }: { route: Route }) {
-  const filter = read(route);
+  const filter = read(route, useRange(route, "since").since);
+  const span = asChosen({ from: filter.since, to: "" }).from;
+  const options = Object.hasOwn(spans, span) ? spans : { ...spans, [span]: `Since ${unix(span) ? dayTime(span) : span}` };
   const setFilter = (next: Partial<AuditFilter>) => go(href(["access", "audit"], { ...filter, ...next }), true);
   return (
     <>
@@ -54,8 +50,8 @@ export function Audit({ route }: { route: Route }) {
         <SearchField route={route} label="User" param="who" />
         <SearchField route={route} label="Action" param="action" />
         <SearchField route={route} label="Target" param="target" />
-        <select aria-label="Time" value={filter.since} onChange={(e) => setFilter({ since: e.currentTarget.value })}>
-          {spans.map(([id, name]) => (
+        <select aria-label="Time" value={span} onChange={(e) => setFilter({ since: e.currentTarget.value })}>
+          {Object.entries(options).map(([id, name]) => (
             <option key={id} value={id}>
               {name}
             </option>

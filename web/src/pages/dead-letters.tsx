@@ -1,9 +1,11 @@
 import { Download, PartyPopper, Pencil, RotateCcw, SearchX, Trash2 } from "lucide";
-import { exportTasks } from "../bulk/export";
+import { Choice } from "../bulk/choice";
+import { ExportTasks } from "../bulk/export";
+import { showFor } from "../bulk/form";
 import { changeCause } from "../cause-dialog";
 import { CauseSchedules } from "../cause-schedules";
 import { CauseOrigins, CauseVariants } from "../cause-variants";
-import { type Filter, filterURL, needsScan, readFilter, searchParams, selection, showTasks, useRange } from "../filter";
+import { type Filter, filterURL, needsScan, readFilter, searchParams, selection, showTasks } from "../filter";
 import { count, died, plural, quote } from "../format";
 import { operate } from "../operate";
 import { useGet } from "../query";
@@ -11,7 +13,7 @@ import { DeadLetterQueueFinding } from "../queue/dead-letter-queue";
 import { go, href, type Route } from "../route";
 import type { DeadLetterGroup } from "../schema";
 import { unix } from "../time";
-import type { Range } from "../time-range";
+import { type Range, useRange } from "../time-range";
 import { Button, Empty, Page, Panel, Pending, When } from "../ui/basics";
 import { FilterBar } from "../ui/filter-bar";
 import { RangePicker } from "../ui/range-picker";
@@ -28,7 +30,7 @@ const deadLetters = (route: Route): Filter => ({ ...readFilter(route), state: "d
 
 export function DeadLetters({ route }: { route: Route }) {
   const filter = deadLetters(route);
-  const range = useRange(filter);
+  const range = useRange(route);
   const change = (next: Partial<Filter>) => go(filterURL("dead-letters", { ...filter, ...next, state: "" }));
   const selected = selection(filter, range);
   const { queue, kind, where } = selected;
@@ -43,7 +45,7 @@ export function DeadLetters({ route }: { route: Route }) {
         data &&
         data.groups.length > 0 && (
           <>
-            <Button icon={Download} onClick={() => exportTasks({ search: searchParams(filter, range) })}>
+            <Button icon={Download} onClick={() => showFor(new Choice(searchParams(filter, range), true), ExportTasks)}>
               Export
             </Button>
             <Button

@@ -4,8 +4,8 @@ import { ListChecks, Pause, Play } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { BulkBar } from "../bulk/bar";
-import { Choice } from "../bulk/choice";
-import { type Filter, finished, needsScan, payloadValue, searchParams, showTasks } from "../filter";
+import type { Choice } from "../bulk/choice";
+import { type Filter, finished, needsScan, payloadValue, showTasks } from "../filter";
 import { count, num, plural } from "../format";
 import { useIsHeld } from "../keys/hold";
 import { useGet } from "../query";
@@ -34,15 +34,15 @@ interface Props {
 }
 
 export function TaskList({ children, ...props }: Props & { children: ComponentChildren }) {
-  const { filter, range, choice, choose } = props;
-  const search = useTaskSearch(searchParams(filter, range), needsScan(filter), !choice.isEmpty);
+  const { filter, choice, choose } = props;
+  const search = useTaskSearch(choice.search, needsScan(filter), !choice.isEmpty);
   const { list, error, searching } = search;
   const rows = useMemo(() => sortTasks(list?.tasks ?? [], filter.sort), [list, filter.sort]);
   useEffect(() => {
     if (filter.sort && !search.paused) search.extend(sortedRows);
   }, [filter.sort, search.paused]);
   const resume = () => {
-    choose(new Choice());
+    choose(choice.only([]));
     search.resume();
   };
   return (
@@ -179,7 +179,7 @@ function Table({ filter, queues, rows, search, choice, choose }: TableProps) {
         virtual.scrollToIndex(next);
         requestAnimationFrame(() => document.getElementById(`row-${rows[next]?.id}`)?.focus());
       } else if (e.key === "x" && row) toggle(row);
-      else if (e.key === "Escape" && !choice.isEmpty) choose(new Choice());
+      else if (e.key === "Escape" && !choice.isEmpty) choose(choice.only([]));
       else return;
       e.preventDefault();
     };
@@ -210,7 +210,7 @@ function Table({ filter, queues, rows, search, choice, choose }: TableProps) {
                 type="checkbox"
                 aria-label="Select all loaded tasks"
                 checked={allSelected}
-                onChange={() => choose(allSelected ? new Choice() : choice.mark(rows, true))}
+                onChange={() => choose(allSelected ? choice.only([]) : choice.mark(rows, true))}
               />
             </th>
             {heading("what", "Task", "kind")}

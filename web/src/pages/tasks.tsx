@@ -1,17 +1,19 @@
 import { Download, Plus } from "lucide";
 import type { ComponentChildren } from "preact";
+import { useMemo, useState } from "preact/hooks";
 import { peakOmission } from "../activity/data";
-import { useChoice } from "../bulk/choice";
-import { exportTasks } from "../bulk/export";
-import { useCounted } from "../counted";
-import { type Filter, finished, needsScan, readFilter, searchParams, selection, showTasks, states, useRange } from "../filter";
+import { Choice } from "../bulk/choice";
+import { ExportTasks } from "../bulk/export";
+import { showFor } from "../bulk/form";
+import { type StateCount, useStateCounts } from "../counted";
+import { type Filter, finished, needsScan, readFilter, searchParams, selection, showTasks, states } from "../filter";
 import { count, num, word } from "../format";
 import { useQueues } from "../listing";
 import { useGet } from "../query";
 import { go, type Route } from "../route";
 import type { Queue } from "../schema";
 import { newTask } from "../task-form";
-import type { Range } from "../time-range";
+import { asChosen, type Range, useRange } from "../time-range";
 import { Button, Page } from "../ui/basics";
 import { FilterBar } from "../ui/filter-bar";
 import { RangePicker } from "../ui/range-picker";
@@ -21,23 +23,26 @@ import { TaskList } from "./task-list";
 
 export function Tasks({ route }: { route: Route }) {
   const filter = readFilter(route);
-  const range = useRange(filter);
+  const range = useRange(route);
   const change = (next: Partial<Filter>) => go(showTasks({ ...filter, ...next }));
   const listed = useQueues({ every: 3000, needed: !filter.queue });
   const one = useGet("queues/{name}", filter.queue ? { name: filter.queue } : null, { every: 3000 }).data;
   const queues = one ? [one.queue] : listed.items;
   const counts = useCounts(filter, range, one || listed.complete ? queues : undefined);
-  const list = JSON.stringify(searchParams(filter, range));
-  const [choice, choose] = useChoice(list);
-  const exported = { search: searchParams(choice.narrow(filter), range), tasks: choice.isEmpty ? undefined : choice.tasks };
+  const search = searchParams(filter, range);
+  const list = JSON.stringify(search);
+  const none = useMemo(() => new Choice(search), [list]);
+  const [made, choose] = useState(none);
+  const choice = made.search === none.search ? made : none; // a choice ends with its list
+  const view = { ...filter, ...asChosen(filter) };
   const omission = peakOmission(route.query);
   return (
     <Page
       title="Tasks"
       actions={
         <>
-          <SaveView filter={filter} />
-          <Button icon={Download} onClick={() => exportTasks(exported)}>
+          <SaveView filter={view} />
+          <Button icon={Download} onClick={() => showFor(choice.isEmpty ? choice.withAll(true) : choice, ExportTasks)}>
             Export
           </Button>
           <Button needs="Enqueue" queue={filter.queue} icon={Plus} look="main" onClick={() => newTask(filter.queue)}>
@@ -46,7 +51,7 @@ export function Tasks({ route }: { route: Route }) {
         </>
       }
     >
-      <Views filter={filter} />
+      <Views filter={view} />
       <FilterBar filter={filter} change={change} />
       {omission && (
         <p class="faint">
@@ -73,26 +78,15 @@ const liveStates = ["scheduled", "blocked", "pending", "running", "dead_letter"]
 /** Returns the counts for the tabs. Queues count their own live tasks; anything else is counted on request. */
 function useCounts(f: Filter, range: Range, queues: Queue[] | undefined): Record<string, ComponentChildren> {
   const narrow = needsScan(f) || f.kind !== "";
-  const all = selection({ ...f, state: "" }, range);
-  const live = useCounted("cancel", narrow ? all : null, 5000);
-  const history = useCounted("delete", narrow || finished(f.state) ? { ...all, states: ["completed", "cancelled"] } : null, 5000);
+  const counted = useStateCounts(selection(f, range), { live: narrow, history: narrow || finished(f.state) });
   const counts: Record<string, ComponentChildren> = {};
   if (!narrow && queues) for (const state of liveStates) counts[state] = count(queues.reduce((n, q) => n + num(q[state]), 0));
-  for (const state of states) {
-    const { data, counting } = finished(state) ? history : live;
-    if (!data) continue;
-    const n = num(data.states.find((s) => s.state === state)?.tasks);
-    counts[state] = data.complete ? count(n) : <AtLeast n={n} counting={counting} />;
-  }
-  if (live.data && history.data) {
-    const n = num(live.data.matched) + num(history.data.matched);
-    counts[""] = live.data.complete && history.data.complete ? count(n) : <AtLeast n={n} counting={live.counting || history.counting} />;
-  }
+  for (const [state, n] of counted) counts[state] = n.complete ? count(n.tasks) : <AtLeast {...n} />;
   return counts;
 }
 
-const AtLeast = ({ n, counting }: { n: number; counting: boolean }) => (
-  <span title={`At least ${count(n)}${counting ? "; still counting" : ""}`} aria-busy={counting}>
-    {counting && n === 0 ? "…" : `${count(n)}+`}
+const AtLeast = ({ tasks, counting }: StateCount) => (
+  <span title={`At least ${count(tasks)}${counting ? "; still counting" : ""}`} aria-busy={counting}>
+    {counting && tasks === 0 ? "…" : `${count(tasks)}+`}
   </span>
 );

@@ -2,9 +2,11 @@
 
 import { Ban, CalendarClock, CopyPlus, FolderInput, Pencil, Play, RotateCcw, Trash2, Undo2 } from "lucide";
 import { post } from "../api";
-import { editTasks } from "../bulk/edit";
-import { moveTasks } from "../bulk/move";
-import { rescheduleTasks } from "../bulk/reschedule";
+import { Choice } from "../bulk/choice";
+import { EditTasks } from "../bulk/edit";
+import { showFor } from "../bulk/form";
+import { MoveTasks } from "../bulk/move";
+import { RescheduleTasks } from "../bulk/reschedule";
 import { finished } from "../filter";
 import { toFailure } from "../http";
 import { isSuspended } from "../journal/entries";
@@ -35,7 +37,7 @@ const retryText = (result: TaskResult | undefined) => (result?.new_id ? "Enqueue
 function RetryForm({ task, refused, close }: { task: Task; refused: string; close: () => void }) {
   const copies = finished(task.state);
   const { anyway, reason, guarded } = useRetryGuard({ refused });
-  const dependents = useDependents(task);
+  const dependents = useDependents([task]);
   const run = async (request: string) => {
     const result = await guarded(task, (guard) => change("retry", task, request, guard));
     await dependents.retry(request);
@@ -66,10 +68,10 @@ export function TaskActions({ task }: { task: Task }) {
   const retriesStep = suspended && Boolean(task.failing_step);
   const retry = retriesStep ? "Retry the step now" : state === "scheduled" ? "Run now" : "Retry";
   const notStarted = state === "scheduled" || state === "blocked" || state === "pending";
-  const target = { tasks: [task] };
+  const choice = new Choice().only([task]);
   const confirmRetry = (refused = "") => show((close) => <RetryForm task={task} refused={refused} close={close} />);
   const runRetry = async (request: string) => {
-    if ((await findDependents(task)).length > 0) return confirmRetry();
+    if ((await findDependents([task])).length > 0) return confirmRetry();
     await change("retry", task, request, guardOf(task)).then(
       (result) => note(retryText(result)),
       (e) => (canOverride(toFailure(e).reason, task) ? confirmRetry(toFailure(e).reason) : Promise.reject(e)),
@@ -118,7 +120,7 @@ export function TaskActions({ task }: { task: Task }) {
         </ActionButton>
       )}
       {notStarted && (
-        <Button needs="EditTasks" queue={queue} icon={Pencil} onClick={() => editTasks(target)}>
+        <Button needs="EditTasks" queue={queue} icon={Pencil} onClick={() => showFor(choice, EditTasks)}>
           Edit
         </Button>
       )}
@@ -129,7 +131,7 @@ export function TaskActions({ task }: { task: Task }) {
           icon={CalendarClock}
           aria-label="Reschedule"
           title="Reschedule"
-          onClick={() => rescheduleTasks(target)}
+          onClick={() => showFor(choice, RescheduleTasks)}
         />
       )}
       {(notStarted || state === "dead_letter") && (
@@ -139,7 +141,7 @@ export function TaskActions({ task }: { task: Task }) {
           icon={FolderInput}
           aria-label="Move"
           title="Move to another queue"
-          onClick={() => moveTasks(target)}
+          onClick={() => showFor(choice, MoveTasks)}
         />
       )}
       {state !== "running" && !suspended && (

@@ -1,6 +1,6 @@
 import type { Filter } from "../filter";
 import { dayTime, displayZone, fromInput, toInput, unix } from "../time";
-import { presets, type Range } from "../time-range";
+import { asChosen, presets, type Range } from "../time-range";
 import { Form, show } from "./dialog";
 import { useDraft } from "./draft";
 import { TextField } from "./field";
@@ -14,7 +14,8 @@ interface Props {
 /** Selects a time range, and shows the times that it resolves to. */
 export function RangePicker({ filter: f, range, change, events }: Props & { events?: boolean }) {
   const bounded = Boolean(f.from || f.to);
-  const value = !bounded ? "" : !f.to && Object.hasOwn(presets, f.from) ? f.from : "custom";
+  const { from, to } = asChosen(f);
+  const value = !bounded ? "" : !to && Object.hasOwn(presets, from) ? from : "custom";
   const customize = () => show((close) => <CustomRange filter={f} range={range} change={change} close={close} />);
   const time = (at: string) => (unix(at) ? dayTime(at) : at);
   return (

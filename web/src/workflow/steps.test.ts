@@ -106,6 +106,6 @@ test("a repair frees the steps that depend on it at any depth, unless another fa
     step("g", ["c"], notRun),
     step("h", ["g"], notRun),
   ];
-  expect(ids(dependentsOf([repaired, ...others], repaired))).toEqual(["d", "f"]);
+  expect(ids(dependentsOf([repaired, ...others], [repaired]))).toEqual(["d", "f"]);
   expect(ids(readyToRetry([repaired, ...others]))).toEqual(["g", "h"]);
 });

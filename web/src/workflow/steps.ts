@@ -73,13 +73,12 @@ export function compensated(steps: Task[]): Task[] {
 }
 
 /**
- * Returns the dead letters whose dependency failed, but which a retry would run, because no dependency has failed any longer. `repaired`
- * counts as retried.
+ * Returns the dead letters whose dependency failed, but which a retry would run, because no dependency has failed any longer. The steps
+ * in `repaired` count as retried.
  */
-export function readyToRetry(steps: Task[], repaired?: Task): Task[] {
-  const met = new Set(
-    steps.filter((t) => t.id === repaired?.id || (t.state !== "dead_letter" && t.state !== "cancelled")).map((t) => t.id),
-  );
+export function readyToRetry(steps: Task[], repaired: Task[] = []): Task[] {
+  const alive = steps.filter((t) => t.state !== "dead_letter" && t.state !== "cancelled");
+  const met = new Set([...alive, ...repaired].map((t) => t.id));
   const skipped = new Set(compensated(steps));
   const ready: Task[] = [];
   const parentsFirst = steps.toSorted((a, b) => (a.id < b.id ? -1 : 1));
@@ -92,10 +91,10 @@ export function readyToRetry(steps: Task[], repaired?: Task): Task[] {
   return ready;
 }
 
-/** Returns the steps that did not run because of a step, and can run once it is repaired. */
-export function dependentsOf(steps: Task[], repaired: Task): Task[] {
+/** Returns the steps that did not run because of some steps, and can run once those are repaired. */
+export function dependentsOf(steps: Task[], repaired: Task[]): Task[] {
   const ready = readyToRetry(steps, repaired);
-  const reached = new Set([repaired.id]);
+  const reached = new Set(repaired.map((t) => t.id));
   return ready.filter((t) => parentsOf(t).some((p) => reached.has(p.task_id)) && reached.add(t.id));
 }
 
