@@ -6,7 +6,7 @@ import { readName } from "./name";
 import { OwnerNote } from "./owner";
 import type { Alert } from "./schema";
 import { Form, show } from "./ui/dialog";
-import { listProblem, namesIn, optionalNumber, optionalText, useDraft } from "./ui/draft";
+import { listProblem, namesIn, optionalNumber, optionalText } from "./ui/draft";
 import { useEdit } from "./ui/edit";
 import { NameField, NumberField, SelectField, TextField } from "./ui/field";
 
@@ -16,6 +16,7 @@ export const editAlert = (alert: Alert) => show((close) => <AlertForm alert={ale
 const formats = { json: "JSON", slack: "Slack", alertmanager: "Alertmanager", pagerduty: "PagerDuty" };
 
 const fieldsOf = (alert: Alert | undefined) => ({
+  name: alert?.name ?? "",
   queues: alert?.queues.join(", ") ?? "",
   schedules: alert?.schedules.join(", ") ?? "",
   rate: optionalText(alert?.failure_rate, 0.01),
@@ -39,25 +40,18 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
   url: readName(f.url),
 });
 
-/** PutAlert replaces the whole alert, so what was not changed is sent as it is stored. */
-function storedSettings({ queues, schedules, failure_rate, age_seconds, dead_letters, queue_warnings, format, omit_output }: Alert) {
-  return { queues, schedules, failure_rate, age_seconds, dead_letters, queue_warnings, format, omit_output };
-}
-
-const read = (name: string) => findInList("alerts", (page) => page.alerts.find((a) => a.name === name));
+const read = (name: string) => findInList("alerts", (a) => a.name === name);
 
 function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
-  const named = useDraft({ name: alert?.name ?? "" });
-  const name = readName(named.values.name);
-  const { stored, values, bind, changes, save, done } = useEdit(alert, { what: "alert", name, read, fieldsOf, settingsOf });
-  const kept = stored && storedSettings(stored);
-  const run = () => save(async (changes, etag) => (await put("alerts/{name}", { name, ...kept, ...changes, etag })).alert);
+  const { name, stored, shown, values, bind, changes, save } = useEdit(alert, { what: "alert", read, fieldsOf, settingsOf });
+  // PutAlert replaces the whole alert.
+  const run = () => save((changes, etag) => put("alerts/{name}", { name, ...settingsOf(shown), ...changes, etag }));
   const keepsURL = stored && (values.url !== "" || !("url" in changes)); // an attempt whose response was lost may have replaced it
   return (
-    <Form title={alert ? `Edit ${name}` : "New alert"} action={alert ? "Save" : "Create"} close={close} run={run} done={done}>
+    <Form title={alert ? `Edit ${name}` : "New alert"} action={alert ? "Save" : "Create"} close={close} run={run}>
       <OwnerNote of={stored} />
       <div class="columns">
-        {!alert && <NameField {...named.bind("name")} />}
+        {!alert && <NameField {...bind("name")} />}
         <TextField
           label="Queues"
           name="queues"

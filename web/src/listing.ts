@@ -18,11 +18,14 @@ interface Options<Item> {
   filter?: { paused: boolean };
 }
 
-/** Reads the pages of a list until `find` returns an item. */
-export async function findInList<R extends ListRoute, Item>(route: R, find: (page: Result<"get", R>) => Item | undefined) {
+/** The items of a page are in the field that is named like its route. */
+type ItemOf<R extends ListRoute> = Result<"get", R> extends Record<R, (infer Item)[]> ? Item : never;
+
+/** Reads the pages of a list until an item matches. */
+export async function findInList<R extends ListRoute>(route: R, match: (item: ItemOf<R>) => boolean) {
   for (let cursor = ""; ;) {
     const page = await get(route as ListRoute, { limit: 1000, cursor });
-    const item = find(page as Result<"get", R>);
+    const item = (Reflect.get(page, route) as ItemOf<R>[]).find(match);
     cursor = page.next_cursor;
     if (item || !cursor) return item;
   }

@@ -17,7 +17,8 @@ const begun = { "in order": "Waits in order", first: "Goes first" };
 
 export const editQueue = (queue: Queue) => show((close) => <QueueForm queue={queue} close={close} />);
 
-const fieldsOf = ({ settings: s }: Queue) => ({
+const fieldsOf = ({ name, settings: s }: Queue) => ({
+  name,
   max_running: numberText(s.max_running),
   max_attempts: numberText(s.max_attempts),
   timeout_seconds: numberText(s.timeout_seconds),
@@ -42,12 +43,10 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
 const read = async (name: string) => (await get("queues/{name}", { name })).queue;
 
 function QueueForm({ queue, close }: { queue: Queue; close: () => void }) {
-  const { name } = queue;
-  const { stored, values, bind, save, done } = useEdit(queue, { what: "queue", name, read, fieldsOf, settingsOf });
-  const run = () =>
-    save(async (settings, etag) => (await put("queues/{name}", { name, settings, fields: Object.keys(settings), etag })).queue);
+  const { name, stored, values, bind, save } = useEdit(queue, { what: "queue", read, fieldsOf, settingsOf });
+  const run = () => save((settings, etag) => put("queues/{name}", { name, settings, fields: Object.keys(settings), etag }));
   return (
-    <Form title={`Settings of ${name}`} action="Save" close={close} run={run} done={done}>
+    <Form title={`Settings of ${name}`} action="Save" close={close} run={run}>
       <OwnerNote of={stored} />
       <div class="columns">
         <NumberField label="Concurrency limit" name="max_running" hint="Default: unlimited" {...bind("max_running")} />

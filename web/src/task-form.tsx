@@ -16,6 +16,7 @@ import { Form, show } from "./ui/dialog";
 import { numberText, optionalNumber } from "./ui/draft";
 import { useEdit } from "./ui/edit";
 import { NumberField, TextField } from "./ui/field";
+import { note } from "./ui/notes";
 
 type Use = "new" | "like" | "correct";
 
@@ -30,6 +31,7 @@ export const taskLike = (task: Task) => show((close) => <TaskForm use="like" tas
 export const correctTask = (task: Task) => show((close) => <TaskForm use="correct" task={task} close={close} />);
 
 const fieldsOf = (task: Task | undefined, queue: string) => ({
+  name: task?.id ?? "",
   queue: task ? task.origin_queue || task.queue : queue,
   kind: nameText(task?.kind ?? ""),
   payload: payloadText(task?.payload ?? ""),
@@ -50,9 +52,8 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>, task: Task | undefined) => (
 });
 
 function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; queue?: string; close: () => void }) {
-  const { values, bind, edited, save } = useEdit(task, {
+  const { stored, values, bind, changes, inDoubt, save } = useEdit(task, {
     what: "task",
-    name: task?.id ?? "",
     read: async (id) => (await get("tasks/{id}", { id })).task,
     fieldsOf: (t) => fieldsOf(t, queue),
     settingsOf,
@@ -61,16 +62,18 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
   const { anyway, reason, guarded } = useRetryGuard({ corrects: true });
   const dependents = useDependents(use === "correct" && task ? [task] : []);
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
-  const unedited = use === "correct" && !edited;
+  const unedited = use === "correct" && Object.keys(changes).length === 0;
 
-  const correct = (task: Task, request: string) =>
-    save(async (changes) => {
-      await requireAsShown(task, request);
+  const correct = (task: Task, request: string) => {
+    const write = async (changes: object) => {
+      if (!inDoubt) await requireAsShown(stored ?? task, request); // the form's own attempt may have changed the state
       const corrections = [{ id: task.id, ...changes }];
       const result = await guarded(task, (guard) => post("tasks:correct", { corrections, request_id: request, ...guard }).then(onlyResult));
       await dependents.retry(request);
       return { id: result?.new_id };
-    });
+    };
+    return save(write, ({ id }) => (id === task.id ? "Saved and retried" : "Enqueued a new task"));
+  };
   const enqueue = async (request: string) => {
     const unique_key = readName(values.uniqueKey);
     const made = {
@@ -85,13 +88,12 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
     };
     const result = onlyResult(await post("tasks", { tasks: [made], request_id: request }));
     if (result?.existing) throw new Error(`unique_key is held by task ${result.task_id}, so nothing was enqueued.`);
+    note("Enqueued");
     return { id: result?.task_id };
   };
-  /** Returns the ID of the task that will run. */
   const run = async (request: string) => {
-    const id = (await (use === "correct" && task ? correct(task, request) : enqueue(request)))?.id;
-    if (id) go(href(["tasks", id]));
-    return id;
+    const next = await (use === "correct" && task ? correct(task, request) : enqueue(request));
+    if (next?.id) go(href(["tasks", next.id]));
   };
 
   return (
@@ -102,7 +104,6 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
       blocked={unedited || dependents.loading}
       close={close}
       run={run}
-      done={(id) => (use !== "correct" ? "Enqueued" : id === task?.id ? "Saved and retried" : "Enqueued a new task")}
     >
       {anyway && task && <GuardWarning task={task} reason={reason} />}
       <div class="columns">

@@ -80,29 +80,21 @@ function Rotate({ of: t, close }: { of: Token; close: () => void }) {
   );
 }
 
-const findToken = (name: string) => findInList("tokens", (page) => page.tokens.find((t) => t.name === name));
+const findToken = (name: string) => findInList("tokens", (t) => t.name === name);
 
 function Change({ of: t, own, close }: { of: Token; own: boolean; close: () => void }) {
   // All grants are one setting, because merging them could restore access that another admin has just removed.
-  const { values, set, changedTo, save, done } = useEdit(t, {
+  const { values, set, changedTo, save } = useEdit(t, {
     what: "token",
-    name: t.name,
     read: findToken,
-    fieldsOf: ({ grants }) => ({ grants: grants.map(typed) }),
+    fieldsOf: ({ name, grants }) => ({ name, grants: grants.map(typed) }),
     settingsOf: ({ grants }) => ({ grants: grants.map(granted) }),
   });
-  const run = () => save(async (changes, etag) => (await put("tokens/{name}/grants", { name: t.name, ...changes, etag })).token);
+  const run = () => save((changes, etag) => put("tokens/{name}/grants", { name: t.name, ...changes, etag }));
   const theirs = changedTo("grants")?.map((g) => `${g.role} on ${g.queues || "all queues"}`);
   const locksOut = own && !makesAdmin(values.grants.map(granted));
   return (
-    <Form
-      title={`Grants of ${t.name}`}
-      action={locksOut ? "Give up admin access" : "Save"}
-      danger={locksOut}
-      close={close}
-      run={run}
-      done={done}
-    >
+    <Form title={`Grants of ${t.name}`} action={locksOut ? "Give up admin access" : "Save"} danger={locksOut} close={close} run={run}>
       <Grants of={values.grants} change={(grants) => set("grants", grants)} />
       {theirs && (
         <p>

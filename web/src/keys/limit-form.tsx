@@ -15,16 +15,16 @@ import { RateFields } from "./rate-fields";
 export const limitKey = (queue: Queue, key: FairKey) => show((close) => <LimitForm queue={queue} of={key} close={close} />);
 
 function LimitForm({ queue: { name, settings: s }, of: key, close }: { queue: Queue; of: FairKey; close: () => void }) {
-  const { values, bind, save, done } = useEdit(key, {
+  const { values, bind, save } = useEdit(key, {
     what: "key",
-    name: `the limits of ${nameText(key.key)}`,
     read: async () => (await get("queues/{name}/keys", { name, fair_key: key.key })).keys[0],
-    fieldsOf: (k) => ({ max_running: numberText(k.max_running), ...draftOf(k.rate) }),
+    fieldsOf: (k) => ({ name: nameText(k.key), max_running: numberText(k.max_running), ...draftOf(k.rate) }),
     settingsOf: (f) => ({ max_running: Number(f.max_running), rate: rateOf(f) ?? {} }), // an empty rate restores the queue's
   });
-  const run = () => save((limits) => post("queues/{name}:limit", { name, keys: [{ fair_key: key.key, ...limits }] }));
+  const write = (limits: object) => post("queues/{name}:limit", { name, keys: [{ fair_key: key.key, ...limits }] });
+  const run = () => save(write, () => `Saved the limits of ${values.name}`);
   return (
-    <Form title={`Limits of ${nameText(key.key)}`} action="Save" close={close} run={run} done={done}>
+    <Form title={`Limits of ${values.name}`} action="Save" close={close} run={run}>
       <NumberField
         label="Concurrency limit"
         name="max_running"

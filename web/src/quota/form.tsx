@@ -4,11 +4,10 @@ import { put } from "../api";
 import { draftOf, rateOf } from "../keys/rate";
 import { RateFields } from "../keys/rate-fields";
 import { findInList } from "../listing";
-import { readName } from "../name";
 import { OwnerNote } from "../owner";
 import type { Quota } from "../schema";
 import { Form, show } from "../ui/dialog";
-import { ambiguity, numberText, useDraft } from "../ui/draft";
+import { ambiguity, numberText } from "../ui/draft";
 import { useEdit } from "../ui/edit";
 import { NumberField, TextField } from "../ui/field";
 import { parseSize, sizeText } from "./size";
@@ -16,6 +15,7 @@ import { parseSize, sizeText } from "./size";
 export const editQuota = (quota?: Quota) => show((close) => <QuotaForm quota={quota} close={close} />);
 
 const fieldsOf = (quota: Quota | undefined) => ({
+  name: quota?.pattern ?? "",
   memory_bytes: sizeText(quota?.limits.memory_bytes ?? "0"),
   payload_bytes: sizeText(quota?.limits.payload_bytes ?? "0"),
   history_bytes: sizeText(quota?.limits.history_bytes ?? "0"),
@@ -33,15 +33,13 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
   rate: rateOf(f),
 });
 
-const read = (pattern: string) => findInList("quotas", (page) => page.quotas.find((q) => q.pattern === pattern));
+const read = (pattern: string) => findInList("quotas", (q) => q.pattern === pattern);
 
 function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => void }) {
-  const named = useDraft({ pattern: quota?.pattern ?? "" });
-  const pattern = readName(named.values.pattern);
-  const { stored, values, bind, save, done } = useEdit(quota, { what: "quota", name: pattern, read, fieldsOf, settingsOf });
+  const { name: pattern, stored, values, bind, save } = useEdit(quota, { what: "quota", read, fieldsOf, settingsOf });
   const run = async () => {
-    if (!quota && !Object.values(values).some(Boolean)) throw new Error("Enter at least one limit.");
-    return save(async (limits, etag) => (await put("quotas/{pattern}", { pattern, limits, fields: Object.keys(limits), etag })).quota);
+    if (!quota && !Object.values({ ...values, name: "" }).some(Boolean)) throw new Error("Enter at least one limit.");
+    return save((limits, etag) => put("quotas/{pattern}", { pattern, limits, fields: Object.keys(limits), etag }));
   };
   const size = (key: `${"memory" | "payload" | "history"}_bytes`, label: string, hint: string) => {
     const problem =
@@ -52,9 +50,9 @@ function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => vo
   };
   const invalid = !/^[A-Za-z0-9*][\w.*-]*$/.test(pattern) && "must be a queue's name, or a pattern such as billing.*";
   return (
-    <Form title={quota ? `Quota ${pattern}` : "New quota"} action="Save" close={close} run={run} done={done}>
+    <Form title={quota ? `Quota ${pattern}` : "New quota"} action="Save" close={close} run={run}>
       <OwnerNote of={stored} />
-      {!quota && <TextField label="Pattern" name="pattern name" hint="Such as billing.*" problem={invalid} {...named.bind("pattern")} />}
+      {!quota && <TextField label="Pattern" name="pattern name" hint="Such as billing.*" problem={invalid} {...bind("name")} />}
       <div class="columns">
         {size("memory_bytes", "Memory", "Such as 256 MiB")}
         {size("payload_bytes", "Payloads", "Of live tasks and dead letters")}

@@ -34,6 +34,7 @@ function joinExpression({ expression, excluded }: ScheduleFields, stored: string
 
 /** The text of the form's fields. */
 export const toFields = (s: Schedule = blank) => ({
+  name: s.name,
   ...splitExpression(s.spec.expression),
   zone: s.spec.time_zone,
   queue: s.task?.queue ?? "",

@@ -1,16 +1,13 @@
 // The dialog that creates or edits a schedule.
 
-import { useMemo } from "preact/hooks";
 import { get, put } from "../api";
 import { useQueues } from "../listing";
-import { readName } from "../name";
 import { OwnerNote } from "../owner";
 import { aboutPayload } from "../payload-text";
 import { go, href } from "../route";
 import type { Schedule } from "../schema";
 import { GiveUpAndCostFields } from "../task/option-fields";
 import { Form, show } from "../ui/dialog";
-import { useDraft } from "../ui/draft";
 import { useEdit } from "../ui/edit";
 import { NameField, NumberField, SelectField, TextField } from "../ui/field";
 import { note } from "../ui/notes";
@@ -48,37 +45,23 @@ async function findSchedule(name: string): Promise<Schedule | undefined> {
 }
 
 function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
-  const named = useDraft({ name: of?.name ?? "" });
-  const name = readName(named.values.name);
-  const edit = useEdit(of, { what: "schedule", name, read: findSchedule, fieldsOf: toFields, settingsOf: toSettings });
-  const { stored = blank, values: form, bind } = edit;
+  const edit = useEdit(of, { what: "schedule", read: findSchedule, fieldsOf: toFields, settingsOf: toSettings });
+  const { name, stored = blank, shown: first, values: form, bind } = edit;
   const queues = useQueues().items;
   const isTask = stored.task !== undefined;
   const draft = { ...stored, ...edit.changes, etag: undefined };
   const read = usePreview(draft, of ? "" : name, edit.isTaken);
   const run = async () => {
-    const saved = await edit.save(async (changes, etag) => {
-      // The stored schedule brings its declaration, which a put without one would remove.
-      const { schedule, warnings } = await put("schedules/{name}", { name, schedule: { ...stored, ...changes, name, etag } });
-      return { ...schedule, warnings };
-    });
+    // The stored schedule brings its declaration, which a put without one would remove.
+    const saved = await edit.save((changes, etag) => put("schedules/{name}", { name, schedule: { ...stored, ...changes, name, etag } }));
     for (const warning of saved?.warnings ?? []) note(`Warning: ${warning}.`, true);
     if (!of) go(href(["schedules", name]));
-    return saved;
   };
-  const first = useMemo(() => toFields(stored), [stored]);
   const lines = Math.max(...[first, form].map((f) => f.expression.split("\n").length));
   return (
-    <Form
-      title={of ? `Edit ${of.name}` : "New schedule"}
-      action={of ? "Save" : "Create"}
-      close={close}
-      run={run}
-      done={edit.done}
-      refused={read.refused}
-    >
+    <Form title={of ? `Edit ${of.name}` : "New schedule"} action={of ? "Save" : "Create"} close={close} run={run} refused={read.refused}>
       <OwnerNote of={stored} />
-      {!of && <NameField placeholder="nightly-report" {...named.bind("name")} />}
+      {!of && <NameField placeholder="nightly-report" {...bind("name")} />}
       <div class="columns">
         <TextField
           label="Cron expression"
@@ -95,7 +78,7 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
       </div>
       <TextField
         label="Excluded dates"
-        name="excluded"
+        name="spec.expression.except"
         hint="Dates and ranges; * means every year"
         class="code"
         placeholder="2030-04-19, *-12-24..*-01-01"

@@ -61,7 +61,7 @@ export function SchedulePreview({ expression, read }: { expression: string; read
       {!expression.trim() ? (
         <p class="faint">The next run times appear here.</p>
       ) : /^spec\.(expression|time_zone)/.test(read.refused) ? (
-        <p class="faint">No preview: the expression or time zone is invalid.</p>
+        <p class="faint">No preview: the expression, time zone or dates are invalid.</p>
       ) : read.refused && !schedule ? (
         <p class="faint">No preview until the error is corrected.</p>
       ) : (

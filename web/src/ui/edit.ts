@@ -4,13 +4,13 @@
 import { useMemo, useState } from "preact/hooks";
 import { get } from "../api";
 import { toFailure } from "../http";
+import { readName } from "../name";
 import { type TextKey, useDraft } from "./draft";
 import { note } from "./notes";
 
 export interface Editable<Resource, Fields, Settings> {
-  /** What the resource is called, such as "queue". */
+  /** What the resource is called, also in the response to a write, such as "queue". */
   what: string;
-  name: string;
   /** Reads the current version. If there is none, it returns undefined or fails with status 404. */
   read(name: string): Promise<Resource | undefined>;
   /** Returns what the form's fields show. */
@@ -18,6 +18,8 @@ export interface Editable<Resource, Fields, Settings> {
   /** Returns what the fields mean in the API. */
   settingsOf(fields: Fields, resource: Resource): Settings;
 }
+
+type Write<Settings, Saved> = (changes: Partial<Settings>, etag: string | undefined) => Promise<Saved>;
 
 const same = (a: unknown, b: unknown) => JSON.stringify(a) === JSON.stringify(b);
 const etagOf = (resource: unknown) => (resource as { etag?: string }).etag;
@@ -33,18 +35,19 @@ const pick = <T>(object: T, keys: (keyof T)[]) => Object.fromEntries(keys.map((k
 
 export const inUse = (name: string) => new Error(`name ${JSON.stringify(name)} is already in use`);
 
-/** Without a resource, the form creates one. */
-export function useEdit<Resource, Fields extends object, Settings extends object>(
+/** Without a resource, the form creates one, whose name is its field `name`. */
+export function useEdit<Resource, Fields extends { name: string }, Settings extends object>(
   resource: Resource,
-  { what, name, read, fieldsOf, settingsOf }: Editable<Resource, Fields, Settings>,
+  { what, read, fieldsOf, settingsOf }: Editable<Resource, Fields, Settings>,
 ) {
   const [stored, setStored] = useState(resource);
   const shown = useMemo(() => fieldsOf(stored), [stored]);
   const [initial] = useState(shown);
   const { values, set, setValues, bind } = useDraft(shown);
+  const name = readName(values.name);
   // The attempts whose responses were lost. The server may have their values, so what they changed stays changed.
-  const [lost, setLost] = useState<{ name: string; values: Fields }[]>([]);
-  const attempts = lost.filter((attempt) => attempt.name === name).map((attempt) => attempt.values);
+  const [lost, setLost] = useState<Fields[]>([]);
+  const attempts = lost.filter((attempt) => readName(attempt.name) === name);
   const settings = (fields: Fields) => settingsOf(fields, stored);
   const before = useMemo(() => settings(shown), [shown]);
   const changed = changedKeys(before, [values, ...attempts].map(settings));
@@ -72,14 +75,14 @@ export function useEdit<Resource, Fields extends object, Settings extends object
     );
   };
 
-  /** Returns the server's answer, or undefined if the form has no changes. With its etag, a write needs no request ID. */
-  async function save<Saved extends object>(write: (changes: Partial<Settings>, etag: string | undefined) => Promise<Saved>) {
+  /** Writes the changes, and says what the server has done. With its etag, a write needs no request ID. */
+  async function save<Saved extends object>(write: Write<Settings, Saved>, say = (_: Saved) => `${stored ? "Saved" : "Created"} ${name}`) {
     const send = (etag: string | undefined) =>
       write(changesOf(values), etag).catch((e) => {
-        if (toFailure(e).transient) setLost([...lost, { name, values }]);
+        if (toFailure(e).transient) setLost([...lost, values]);
         return toFailure(e).reason === "changed_meanwhile" ? undefined : Promise.reject(e);
       });
-    if (stored && changed.length === 0) return undefined;
+    if (stored && changed.length === 0) return void note("There were no changes to save");
     const etag = stored ? etagOf(stored) : await etagOfNew();
     if (!etag && (await isOutdated())) return askAgain();
     let saved = await send(etag);
@@ -87,27 +90,19 @@ export function useEdit<Resource, Fields extends object, Settings extends object
     for (const attempt of attempts) {
       if (saved) break;
       const own = await write(changesOf(attempt), etag).catch(() => undefined);
-      saved = own && (await send(etagOf(own)));
+      saved = own && (await send(etagOf(Reflect.get(own, what))));
     }
     if (!saved) return askAgain();
-    for (const other of new Set(lost.map((attempt) => attempt.name))) {
+    for (const other of new Set(lost.map((attempt) => readName(attempt.name)))) {
       if (other !== name && (await find(other).catch(() => false))) note(`The ${what} ${other} of your earlier attempt exists too.`, true);
     }
+    note(say(saved));
     return saved;
   }
 
   /** Returns a field's stored value if it has changed since the form opened. */
   const changedTo = <K extends keyof Fields>(key: K) => (same(shown[key], initial[key]) ? undefined : shown[key]);
-  return {
-    stored,
-    values,
-    set,
-    bind: (key: TextKey<Fields>) => ({ ...bind(key), changedTo: changedTo(key) as string | undefined }),
-    changedTo,
-    changes: changesOf(values),
-    edited: changed.length > 0,
-    isTaken,
-    save,
-    done: (saved: object | undefined) => (saved ? `${stored ? "Saved" : "Created"} ${name}` : "There were no changes to save"),
-  };
+  const bindField = (key: TextKey<Fields>) => ({ ...bind(key), changedTo: changedTo(key) as string | undefined });
+  const inDoubt = attempts.length > 0;
+  return { name, stored, shown, values, set, bind: bindField, changedTo, changes: changesOf(values), inDoubt, isTaken, save };
 }
