@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"path"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -58,10 +60,27 @@ func TestFiguresAreCurrent(t *testing.T) {
 		s.visit(t, "#/alerts")
 		s.see(t, "hooks: 1 dead letter")
 		s.importDead(t, 200, 30, "HTTP 503")
-		s.see(t, "Now 31 dead letters")
+		s.see(t, "hooks: 31 dead letters (fired")
 		s.inspect(t, "alert-now")
 		s.click(t, "Delete dead")
 		s.see(t, "Close the open incident")
+	})
+
+	t.Run("failure rate", func(t *testing.T) {
+		webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+		defer webhook.Close()
+		work := func(command string) {
+			call(t, http.MethodPost, s.url+"v1/tasks", "", `{"tasks": [`+strings.Repeat(`,{"queue": "rates"}`, 20)[1:]+`]}`, "")
+			s.cli(t, "worker", "--queues", "rates", "--max-tasks", "20", "--exec", command)
+		}
+		call(t, http.MethodPut, s.url+"v1/alerts/rate", "", `{"queues": ["rates"], "failure_rate": 0.1, "url": "`+webhook.URL+`"}`, "")
+		s.fresh(t, "#/alerts")
+		work("exit 100")
+		s.see(t, "rates: failure rate 100%")
+		work("true")
+		s.see(t, "rates: failure rate 50%")
+		s.see(t, "Delivery failed: the connection was closed")
+		s.inspect(t, "alert-rate")
 	})
 
 	t.Run("schedule preview", func(t *testing.T) {
@@ -73,11 +92,40 @@ func TestFiguresAreCurrent(t *testing.T) {
 		s.see(t, "No preview until")
 		s.gone(t, "09:17")
 	})
-
-	t.Run("workers", func(t *testing.T) {
-		openSession(t, s.url, "", "w1", "mail", 300)
-		s.fresh(t, "#/workers")
-		s.see(t, "The earliest count began")
-	})
 	s.quiet(t, "status of 400")
+}
+
+func TestLinkWithARelativeRange(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.importDead(t, 100, 1, "two hours old")
+	s.importDead(t, 7000, 1, "minutes old")
+
+	for _, link := range []struct{ page, parameter string }{{"tasks", "from"}, {"dead-letters", "from"}, {"access/audit", "since"}} {
+		t.Run(link.page, func(t *testing.T) {
+			s.visit(t, "#/"+link.page+"?where=true&where=priority>0&"+link.parameter+"=1h")
+			query := `new URLSearchParams(location.hash.split("?")[1])`
+			s.until(t, "a timestamp in the URL", `/^\d{4}-.*Z$/.test(`+query+`.get(`+quote(link.parameter)+`))`)
+			s.until(t, "the other parameters", query+`.getAll("where").length === 2`)
+			s.until(t, "the user's choice", `document.querySelector("main select[aria-label^=Time]").value === "1h"`)
+
+			sent := ask[string](t, s.browser, "location.hash")
+			s.fresh(t, sent)
+			s.until(t, "the same range", `location.hash === `+quote(sent)+` && document.querySelector("main select[aria-label^=Time]").value !== "1h"`)
+			s.inspect(t, "link-"+path.Base(link.page))
+		})
+	}
+
+	t.Run("a saved view stays relative", func(t *testing.T) {
+		s.fresh(t, "#/tasks")
+		s.rows(t, 2)
+		s.choose(t, "Time range", "Last hour")
+		s.rows(t, 1)
+		s.click(t, "Save view")
+		s.confirm(t, "Save")
+		s.until(t, "the current view", `document.querySelector(".views [aria-current]")?.hash === "#/tasks?from=1h"`)
+		ask[chromedp.Void](t, s.browser, "history.back()")
+		s.rows(t, 2)
+	})
+	s.quiet(t)
 }

@@ -186,30 +186,19 @@ func TestBulkChangeWithRestrictedRole(t *testing.T) {
 // TestBulkChangeSurvivesTheLeader kills the leader after it has applied requests whose responses are lost.
 func TestBulkChangeSurvivesTheLeader(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	must(t, c.Start(t.Context()))
-	b := open(t)
-	awaitHealthy(t, c)
-	leader, err := c.Leader(t.Context(), c.AddrList())
-	must(t, err)
-	address := proxy(t, c.Members[(leader+1)%3].HTTP)
-	enqueueDelayed(t, address, "", "mail", 100)
-	b.do(t, chromedp.Navigate(address))
+	b, c, leader := onFollower(t)
+	enqueueDelayed(t, b.url, "", "mail", 100)
 
 	b.startRescheduling(t, "mail")
-	ask[chromedp.Void](t, b, "release(true)")
+	ask[chromedp.Void](t, b.browser, "release(true)")
 	b.see(t, "Rescheduled 40 of 100 tasks. Another 4 may have been changed.")
 	b.expectRescheduled(t, "mail", 44)
 	// A colleague undoes the changes, so that a repeated one would show.
 	for id := range strings.SplitSeq(b.api(t, "tasks?limit=1000", "r.tasks.filter((t) => t.priority === 9).map((t) => t.id)"), ",") {
-		call(t, http.MethodPost, address+"v1/tasks/"+id+":reschedule", "", `{"priority": 1}`, "")
+		call(t, http.MethodPost, b.url+"v1/tasks/"+id+":reschedule", "", `{"priority": 1}`, "")
 	}
 	must(t, c.Node(leader).Kill())
-	b.until(t, "the end of the change", `(() => {
-		const button = document.querySelector("dialog [type=submit]");
-		button?.click(); // it fails until there is a new leader
-		return !button;
-	})()`)
+	b.insist(t)
 	b.until(t, "the true count", `document.querySelector(".notes").innerText === "Rescheduled 100 tasks"`)
 	b.expectRescheduled(t, "mail", 100-44)
 }

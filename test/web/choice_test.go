@@ -94,6 +94,31 @@ func TestChangesReachTheChosenTasks(t *testing.T) {
 		s.expectAPI(t, "tasks?queue=move", "r.tasks.map((t) => t.id)", unchecked)
 	})
 
+	t.Run("more unchecked rows than a filter can name", func(t *testing.T) {
+		s.enqueueFree(t, s.url, "", "many", 320)
+		s.fresh(t, "#/tasks?queue=many&sort=kind") // a sorted list loads all of its rows
+		s.rows(t, 320)
+		s.clickOn(t, "all rows", `document.querySelector("thead .box input")`)
+		s.click(t, "All that match")
+		ask[chromedp.Void](t, s.browser, `(async () => {
+			for (let row = 1; row <= 300; row++) {
+				const box = () => document.querySelector("[aria-rowindex='" + row + "'] input");
+				while (!box()) {
+					document.querySelector("[aria-rowindex='" + (row - 1) + "']")?.scrollIntoView();
+					await new Promise(requestAnimationFrame);
+				}
+				box().click();
+				await Promise.resolve();
+			}
+		})()`)
+		s.until(t, "the count", `document.querySelector(".bulk b").innerText === "20 tasks"`)
+		s.clickInBar(t, "Delete")
+		s.confirm(t, "Delete 20 tasks")
+		s.inState(t, "Done")
+		s.see(t, "in many, except 300 tasks")
+		s.expectAPI(t, "queues/many", "r.queue.scheduled", "300")
+	})
+
 	t.Run("the page exports the selected row", func(t *testing.T) {
 		ids := s.enqueueFree(t, s.url, "", "export", 150)
 		s.fresh(t, "#/tasks?queue=export")
@@ -137,7 +162,7 @@ func TestChangesReachTheChosenTasks(t *testing.T) {
 		})
 	}
 
-	t.Run("a filter that has no room for IDs", func(t *testing.T) {
+	t.Run("a filter of the maximum length", func(t *testing.T) {
 		ids := s.enqueueFree(t, s.url, "", "long", 60)
 		s.fresh(t, `#/tasks?queue=long&q=tier%3Dfree&where=kind != "`+strings.Repeat("x", 3900)+`"`)
 		s.clickOn(t, "all rows", `document.querySelector("thead .box input")`)
@@ -177,28 +202,17 @@ func TestChoiceWithRestrictedRole(t *testing.T) {
 // TestChoiceSurvivesTheLeader loses the response to a request that takes its tasks out of the filter, and then kills the leader.
 func TestChoiceSurvivesTheLeader(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	must(t, c.Start(t.Context()))
-	b := open(t)
-	awaitHealthy(t, c)
-	leader, err := c.Leader(t.Context(), c.AddrList())
-	must(t, err)
-	address := proxy(t, c.Members[(leader+1)%3].HTTP)
-	b.do(t, chromedp.Navigate(address))
-	ids := b.enqueueFree(t, address, "", "old", 600)
+	b, c, leader := onFollower(t)
+	ids := b.enqueueFree(t, b.url, "", "old", 600)
 
 	b.changeAll(t, "queue=old&q=tier%3Dfree", "Move")
 	b.fill(t, "Queue", "new")
 	b.loseResponse(t, "POST", ":move")
 	b.confirm(t, "Move 600 tasks")
 	b.see(t, "Moved 0 of 600 tasks. Another 500 may have been changed.")
-	upgrade(t, address, "", ids[599])
+	upgrade(t, b.url, "", ids[599])
 	must(t, c.Node(leader).Kill())
-	b.until(t, "the end of the change", `(() => {
-		const button = document.querySelector("dialog [type=submit]");
-		button?.click(); // it fails until there is a new leader
-		return !button;
-	})()`)
+	b.insist(t)
 	b.see(t, "Moved 599 tasks. 1 task was skipped")
 	b.expectAPI(t, "tasks?queue=old", "r.tasks.map((t) => t.id)", ids[599])
 }
@@ -221,35 +235,41 @@ func (s *site) importDead(t *testing.T, first, n int, message string) {
 func TestCauseShowsEveryError(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.importDead(t, 100, 20, "HTTP 402")
-	s.importDead(t, 200, 10, "HTTP 401")
-	s.importDead(t, 300, 1100, "HTTP 503")
+	s.importDead(t, 100, 20, "exit status 2")
+	s.importDead(t, 200, 10, "exit status 3")
+	s.importDead(t, 300, 1100, "exit status 137")
 	s.visit(t, "#/dead-letters")
 	s.see(t, "1,130 tasks with 1 cause")
 	for _, action := range []string{"Edit and retry", "Delete", "Retry"} {
 		s.dismiss(t)
-		s.clickInCause(t, "HTTP 503", action)
-		s.until(t, "every error", `/HTTP 503\s+1,100 tasks\s+HTTP 402\s+20 tasks\s+HTTP 401\s+10 tasks/.test(document.querySelector("dialog")?.innerText)`)
+		s.clickInCause(t, "exit status 137", action)
+		s.until(t, "every error", `/exit status 137\s+1,100 tasks\s+exit status 2\s+20 tasks\s+exit status 3\s+10 tasks/.test(document.querySelector("dialog")?.innerText)`)
 	}
 	s.see(t, "Retry 1,130 tasks")
 	s.inspect(t, "cause-errors")
 
 	s.click(t, "20 tasks")
 	s.see(t, "20 tasks with 1 cause")
-	s.clickInCause(t, "HTTP 402", "Delete")
+	s.clickInCause(t, "exit status 2", "Delete")
 	s.confirm(t, "Delete 20 tasks")
 	s.inState(t, "Done")
+	const cause = "with errors like “exit status 2”"
+	s.see(t, cause)
+	s.inspect(t, "operation-cause")
+	s.visit(t, "#/operations")
+	s.see(t, cause)
+	s.inspect(t, "operations-cause")
 
 	// Nothing can be confirmed before the errors are shown, and an error that appears later is not covered.
 	s.visit(t, "#/dead-letters")
 	s.see(t, "1,110 tasks with 1 cause")
 	s.holdAfter(t, 0, "&limit=1000")
-	s.clickInCause(t, "HTTP 503", "Delete")
+	s.clickInCause(t, "exit status 137", "Delete")
 	s.see(t, "Delete 1,110 tasks")
 	s.until(t, "nothing to confirm", `window.holding && document.querySelector("dialog [type=submit]").disabled`)
 	ask[chromedp.Void](t, s.browser, "release()")
 	s.see(t, "2 different errors")
-	s.importDead(t, 2000, 5, "HTTP 409")
+	s.importDead(t, 2000, 5, "exit status 9")
 	s.confirm(t, "Delete 1,110 tasks")
 	s.inState(t, "Done")
 	s.expectAPI(t, "queues/hooks", "r.queue.dead_letter", "5")

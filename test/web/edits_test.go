@@ -214,14 +214,28 @@ func TestFormsKeepOthersChanges(t *testing.T) {
 		s.expectAPI(t, "schedules/digest", "[r.schedule.spec.expression, r.schedule.spec.time_zone]", "0 8 * * *,Asia/Tokyo")
 	})
 
-	for _, editor := range []struct{ open, field, save string }{{"Edit", "to", "Edit 1 task"}, {"Edit and run", "Payload", "Run again"}} {
+	t.Run("another field of a payload", func(t *testing.T) {
+		id := s.openTask(t, "letters", `{"to":"ann","cc":"joe"}`)
+		s.click(t, "Edit")
+		s.retype(t, "to", "ann", "bob")
+		theirs := base64.StdEncoding.EncodeToString([]byte(`{"cc":"eve", "to":"ann"}`))
+		send(t, http.MethodPost, "tasks:edit", `{"corrections": [{"id": "`+id+`", "payload": "`+theirs+`"}]}`)
+		s.confirm(t, "Edit 1 task")
+		s.closed(t)
+		s.expectPayload(t, id, `{"cc":"eve", "to":"bob"}`)
+	})
+
+	for _, editor := range []struct{ open, field, save, refusal string }{
+		{"Edit", "to", "Edit 1 task", "No task was changed. 1 task was skipped"},
+		{"Edit and run", "Payload", "Run again", conflictText},
+	} {
 		t.Run(editor.open, func(t *testing.T) {
 			id := s.openTask(t, "letters", `{"to":"ann"}`)
 			s.click(t, editor.open)
 			s.retype(t, editor.field, "ann", "bob")
 			theirs := base64.StdEncoding.EncodeToString([]byte(`{"to":"eve"}`))
 			send(t, http.MethodPost, "tasks:edit", `{"corrections": [{"id": "`+id+`", "payload": "`+theirs+`"}]}`)
-			refused(t, editor.save, conflictText)
+			refused(t, editor.save, editor.refusal)
 			s.expectPayload(t, id, `{"to":"eve"}`)
 		})
 	}

@@ -50,6 +50,35 @@ func TestRepairRunsDependents(t *testing.T) {
 		s.expectAPI(t, "queues/retry", counts, "1,2,0")
 	})
 
+	t.Run("selected in a list", func(t *testing.T) {
+		openFailedStep(t, "selected")
+		s.visit(t, "#/tasks?queue=selected&kind=charge")
+		s.selectRow(t, "charge")
+		s.clickInBar(t, "Retry")
+		s.see(t, "Then run 2 dependent steps")
+		s.confirm(t, "Retry")
+		s.closed(t)
+		s.expectAPI(t, "queues/selected", counts, "1,2,0")
+	})
+
+	t.Run("by its cause", func(t *testing.T) {
+		openFailedStep(t, "cause")
+		s.visit(t, "#/dead-letters?queue=cause")
+		s.clickInCause(t, "exit status", "Retry")
+		s.see(t, "depend on these tasks stay dead letters")
+		s.inspect(t, "cause-dependents")
+		s.dismiss(t)
+		s.clickInCause(t, "exit status", "Edit and retry")
+		s.clickOn(t, "the new field", `document.querySelector(".add-field summary")`)
+		s.fill(t, "Field name", "fixed")
+		s.fill(t, "Field value", "true")
+		s.see(t, "Then run 2 dependent steps")
+		s.inspect(t, "edit-dependents")
+		s.confirm(t, "Edit and retry")
+		s.closed(t)
+		s.expectAPI(t, "queues/cause", counts, "1,2,0")
+	})
+
 	t.Run("only the step", func(t *testing.T) {
 		openFailedStep(t, "only")
 		s.click(t, "Retry")
@@ -107,6 +136,11 @@ func TestFailedBatchIsRepaired(t *testing.T) {
 	retry()
 	work("true")
 	s.until(t, "a completed callback", `document.querySelector("dd .is-completed")`)
+	s.click(t, "report")
+	s.see(t, "Callback of")
+	s.inspect(t, "callback-task")
+	s.click(t, "Batch "+batch.ID)
+	s.see(t, "On success")
 	s.quiet(t)
 }
 

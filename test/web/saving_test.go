@@ -255,6 +255,65 @@ func TestGrantsChangedBackAfterALostResponse(t *testing.T) {
 	b.inspect(t, "changed-grants")
 }
 
+// TestFormsThatReadFirst saves again after a lost response. Tasks and the limits of keys have no etags.
+func TestFormsThatReadFirst(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+
+	for name, c := range map[string]struct{ label, lost, final, want string }{
+		"a key's limit is changed back": {"Concurrency limit", "21", "7", "7,5,3"},
+		"a key's limit is restored":     {"Concurrency limit", kb.Backspace, "7", "7,5,3"},
+		"a burst that is the default":   {"Burst (tasks)", "5", "2", "7,5,2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const limits = `{"keys": [{"fair_key": "acme", "max_running": 7, "rate": {"tasks": 5, "burst": 3}}]}`
+			call(t, http.MethodPost, s.url+"v1/queues/shops:limit", "", limits, "")
+			s.fresh(t, "#/queues/shops")
+			s.click(t, "Limits of acme")
+			s.fill(t, c.label, c.lost)
+			s.saveWithoutResponse(t, "queues")
+			s.fill(t, c.label, c.final+kb.Enter)
+			s.see(t, "Saved the limits of acme")
+			s.expectAPI(t, "queues/shops/keys", "r.keys.map((k) => [k.max_running, k.rate.tasks, k.rate.burst])", c.want)
+		})
+	}
+
+	for name, payload := range map[string]string{"a task's payload is changed back": "first", "a task's payload is repeated": "second"} {
+		t.Run(name, func(t *testing.T) {
+			s.fresh(t, "#/")
+			id := s.openTask(t, payload, "first")
+			s.cli(t, "worker", "--queues", payload, "--max-tasks", "1", "--exec", "exit 100")
+			s.inState(t, "Dead letter")
+			s.click(t, "Edit and run")
+			s.fill(t, "Payload", "second")
+			s.loseResponse(t, http.MethodPost, ":correct")
+			s.confirm(t, "Run again")
+			s.see(t, "a proxy returned status 504")
+			s.expectPayload(t, id, "second")
+			s.fill(t, "Payload", payload)
+			s.confirm(t, "Run again")
+			s.see(t, "Saved and retried")
+			s.expectPayload(t, id, payload)
+		})
+	}
+
+	t.Run("a task that has completed since is not run again", func(t *testing.T) {
+		s.fresh(t, "#/")
+		s.openTask(t, "once", "first")
+		s.click(t, "Edit and run")
+		s.fill(t, "Payload", "second")
+		s.loseResponse(t, http.MethodPost, ":correct")
+		s.confirm(t, "Run again")
+		s.see(t, "a proxy returned status 504")
+		s.cli(t, "worker", "--queues", "once", "--max-tasks", "1", "--exec", "true")
+		s.fill(t, "Payload", "third")
+		s.confirm(t, "Run again")
+		s.until(t, "a refusal", `/completed|finished/.test(document.querySelector("dialog [role=alert]")?.innerText)`)
+		s.expectAPI(t, "queues/once", "r.queue.pending", "0")
+	})
+	s.quiet(t)
+}
+
 func TestMessagesComeFromTheServer(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -38,6 +38,32 @@ func TestWordsAndControls(t *testing.T) {
 		s.expectAPI(t, "queues/mail", "r.queue.settings.retention_seconds", "100")
 	})
 
+	t.Run("an invalid excluded date", func(t *testing.T) {
+		s.openForm(t, "#/schedules", "New schedule")
+		s.fill(t, "Name", "nightly")
+		s.fill(t, "Cron expression", "@daily")
+		s.fill(t, "Queue", "mail")
+		s.fill(t, "Excluded dates", "2030-13-01")
+		s.refusedAt(t, "Excluded dates", `has "2030-13-01"`)
+		s.inspect(t, "excluded-date")
+	})
+
+	t.Run("a schedule's running batch", func(t *testing.T) {
+		call(t, http.MethodPut, s.url+"v1/schedules/rows", "", `{"spec": {"expression": "@yearly"}, "batch": {"tasks": [{"queue": "rows"}]}}`, "")
+		call(t, http.MethodPost, s.url+"v1/schedules/rows:trigger", "", "{}", "")
+		s.fresh(t, "#/schedules/rows")
+		s.until(t, "the run's state", `document.querySelector("tbody .is-running")`)
+	})
+
+	t.Run("the timeline is in order of time", func(t *testing.T) {
+		id := s.openTask(t, "order", "{}")
+		s.cli(t, "worker", "--queues", "order", "--max-tasks", "1", "--exec", "exit 100")
+		call(t, http.MethodPost, s.url+"v1/tasks:move", "", `{"ids": ["`+id+`"], "queue": "parked"}`, "")
+		s.fresh(t, "#/tasks/"+id)
+		s.until(t, "the move after the death", `/Dead-lettered.*Moved/s.test(document.querySelector(".timeline").innerText)`)
+		s.inspect(t, "timeline-order")
+	})
+
 	t.Run("Back keeps the filter of kinds", func(t *testing.T) {
 		s.fresh(t, "#/kinds")
 		s.search(t, "Filter by name", "acme")
@@ -71,5 +97,5 @@ func TestWordsAndControls(t *testing.T) {
 		s.visit(t, "#/workers?q=draining")
 		s.until(t, "only w2", `[...document.querySelectorAll("tbody th a")].map((a) => a.innerText).join() === "w2"`)
 	})
-	s.quiet(t)
+	s.quiet(t, "status of 400") // previews of an invalid schedule
 }
