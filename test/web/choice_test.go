@@ -100,17 +100,13 @@ func TestChangesReachTheChosenTasks(t *testing.T) {
 		s.rows(t, 320)
 		s.clickOn(t, "all rows", `document.querySelector("thead .box input")`)
 		s.click(t, "All that match")
-		ask[chromedp.Void](t, s.browser, `(async () => {
-			for (let row = 1; row <= 300; row++) {
-				const box = () => document.querySelector("[aria-rowindex='" + row + "'] input");
-				while (!box()) {
-					document.querySelector("[aria-rowindex='" + (row - 1) + "']")?.scrollIntoView();
-					await new Promise(requestAnimationFrame);
-				}
-				box().click();
-				await Promise.resolve();
-			}
-		})()`)
+		for row := 1; row <= 300; row++ {
+			ask[chromedp.Void](t, s.browser, fmt.Sprintf(`(async () => {
+				const box = (row) => document.querySelector("[aria-rowindex='" + row + "'] input");
+				for (; !box(%[1]d); await new Promise(requestAnimationFrame)) box(%[1]d - 1)?.scrollIntoView({block: "center"});
+				box(%[1]d).click();
+			})()`, row))
+		}
 		s.until(t, "the count", `document.querySelector(".bulk b").innerText === "20 tasks"`)
 		s.clickInBar(t, "Delete")
 		s.confirm(t, "Delete 20 tasks")
