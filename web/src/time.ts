@@ -14,7 +14,7 @@ export const localZone = new Intl.DateTimeFormat().resolvedOptions().timeZone;
 export const displayZone = () => (utc.value ? "UTC" : localZone);
 
 const now = new Store(Date.now() / 1000);
-setInterval(() => document.hidden || now.set(Date.now() / 1000), 1000);
+setInterval(() => globalThis.document?.hidden || now.set(Date.now() / 1000), 1000);
 
 /** Returns the time in seconds since 1970, and renders the component again every second. */
 export function useNow(): number {
