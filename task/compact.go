@@ -98,6 +98,7 @@ func (m *Machine) shrinkTaskTables(s *container.Shrinker) {
 	m.singletons.Shrink(s)
 	container.ShrinkMap(s, &m.singletons.byKey)
 	m.tree.shrink(s)
+	container.ShrinkSlice(s, &m.timers.queues)
 	container.ShrinkMap(s, &m.undo.before)
 	container.ShrinkMap(s, &m.blockedOn)
 }
