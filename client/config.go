@@ -61,8 +61,9 @@ type Config struct {
 	// TransportCredentials configure TLS. If nil, connections are not encrypted.
 	TransportCredentials credentials.TransportCredentials
 
-	// CallCredentials, such as Token, are sent with every request. They are optional. Enqueues share
-	// requests, whose context has none of the callers' values.
+	// CallCredentials, such as Token, are sent with every request. They are optional. Credentials
+	// other than a Token may read the call's context. They then run for each enqueue and wait, which
+	// share a request only with calls that get the same headers.
 	CallCredentials credentials.PerRPCCredentials
 
 	// Dial opens the connections to the members, for example through a tunnel or a network in memory.
@@ -71,7 +72,8 @@ type Config struct {
 
 	// DialOptions are appended to the client's own options. If any are set, every enqueue is a unary
 	// request, which interceptors see. Otherwise frequent small requests use a dedicated connection,
-	// which is faster.
+	// which is faster. Interceptors do not see the values of an enqueue's context, so a token that
+	// depends on them belongs in CallCredentials.
 	DialOptions []grpc.DialOption
 
 	// Codec encodes payloads and results, for example to encrypt them. If nil, they are sent

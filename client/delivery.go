@@ -98,7 +98,8 @@ func receiptOf(r *rowlockv1.EnqueueResult) Receipt {
 func (p *producer) deliverWhole(
 	b *batch, id string, tasks []encoded,
 ) ([]*rowlockv1.EnqueueResult, error) {
-	if id == "" && p.config.OneShot {
+	// A session belongs to the credentials that have opened it, which are the client's own.
+	if id == "" && (p.config.OneShot || b.caller != nil) {
 		id = rand.Text() // a request ID makes retries safe without a session
 	}
 	d := delivery{
@@ -187,6 +188,10 @@ func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 func (d *delivery) send(
 	server *endpoint, deadline time.Time,
 ) (resp *rowlockv1.EnqueueResponse, maybeSent bool, failure *Error) {
+	if d.batch.caller != nil { // an enqueue connection has the client's own credentials
+		return d.sendUnary(server, deadline)
+	}
+
 	failure = errConnEnded // having no connection is like having one that has ended
 	conn := d.producer.conns.take(server, d.size)
 	if conn != nil {
@@ -212,6 +217,9 @@ func (d *delivery) sendUnary(
 ) (resp *rowlockv1.EnqueueResponse, maybeSent bool, failure *Error) {
 	ctx, cancel := context.WithDeadlineCause(d.producer.ctx, deadline, ErrUnavailable)
 	defer cancel()
+	if by := d.batch.caller; by != nil {
+		ctx = by.context(ctx)
+	}
 
 	const method = rowlockv1.TaskService_Enqueue_FullMethodName
 	resp = &rowlockv1.EnqueueResponse{}

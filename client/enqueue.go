@@ -18,7 +18,8 @@ import (
 //     reads the Receipt at each place.
 //
 // A call with a request ID (see WithRequestID) shares no batch with other calls. The servers
-// deduplicate whole requests, so repeating the call must produce the same requests.
+// deduplicate whole requests, so repeating the call must produce the same requests. Nor do calls
+// share a batch if their contexts give them different credentials (caller.go).
 
 // NewTask is a task to enqueue, for EnqueueMany.
 type NewTask struct {
@@ -47,7 +48,11 @@ func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Rec
 	if err != nil {
 		return Receipt{Err: err}, err
 	}
-	at, err := c.producer.addSingle(task)
+	by, err := enqueuerOf(ctx, &c.config)
+	if err != nil {
+		return Receipt{Err: err}, err
+	}
+	at, err := c.producer.addSingle(by, task)
 	if err != nil {
 		return Receipt{Err: err}, err
 	}
@@ -94,12 +99,16 @@ func (c *Client) enqueueMany(ctx context.Context, tasks []NewTask) (receipts []R
 // enqueueEncoded sends tasks and waits for their receipts, which it returns in the same order. The
 // error is a PartialError if any receipt has an error.
 func (c *Client) enqueueEncoded(ctx context.Context, tasks []encoded) (_ []Receipt, err error) {
+	by, err := enqueuerOf(ctx, &c.config)
+	if err != nil {
+		return nil, err
+	}
 	places := make([]place, 0, len(tasks))
 	placed := func(at place) { places = append(places, at) }
 	if givenID(ctx) != "" {
-		err = c.producer.addNamed(ctx, tasks, placed)
+		err = c.producer.addNamed(ctx, by, tasks, placed)
 	} else {
-		err = c.producer.add(tasks, placed)
+		err = c.producer.add(by, tasks, placed)
 	}
 	if err != nil {
 		return nil, err
@@ -118,7 +127,7 @@ func (c *Client) enqueueEncoded(ctx context.Context, tasks []encoded) (_ []Recei
 
 // addSingle adds the only task of a call to a batch, and returns its place. It returns ErrClosed
 // if the client is closed.
-func (p *producer) addSingle(t encoded) (place, error) {
+func (p *producer) addSingle(by *caller, t encoded) (place, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -126,7 +135,7 @@ func (p *producer) addSingle(t encoded) (place, error) {
 		return place{}, ErrClosed
 	}
 	p.start()
-	return p.addToOpenBatch(t, true /* startsCall */), nil
+	return p.addToOpenBatch(by, t, true /* startsCall */), nil
 }
 
 // await waits for a task's receipt. If ctx is done first, it tries to withdraw the task from its

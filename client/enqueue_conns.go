@@ -73,8 +73,8 @@ type enqueueConns struct {
 // own credentials, which must see every request. They are also disabled for a OneShot client, which
 // makes too few requests to benefit.
 func newEnqueueConns(ctx context.Context, p *pool) *enqueueConns {
-	token, isToken := p.config.CallCredentials.(*TokenCredentials)
-	ownCredentials := p.config.CallCredentials != nil && !isToken
+	token, _ := p.config.CallCredentials.(*TokenCredentials)
+	ownCredentials := mayReadContext(p.config.CallCredentials)
 	mayIntercept := len(p.config.DialOptions) > 0
 
 	return &enqueueConns{

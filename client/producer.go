@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 )
@@ -27,7 +28,7 @@ type producer struct {
 	senders  sync.WaitGroup
 
 	mu          sync.Mutex // guards the fields below, and the batches
-	queue       []*batch   // oldest first; the last may still grow
+	queue       []*batch   // oldest first; the last of each caller may still grow
 	work        sync.Cond  // signals a ready batch, or closed
 	idle        int        // waiting senders
 	sending     int        // senders with a request in flight
@@ -71,7 +72,7 @@ type place struct {
 }
 
 // add puts tasks into batches, and passes their places to the callback.
-func (p *producer) add(tasks []encoded, placed func(place)) error {
+func (p *producer) add(by *caller, tasks []encoded, placed func(place)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -79,20 +80,23 @@ func (p *producer) add(tasks []encoded, placed func(place)) error {
 	}
 	p.start()
 	for i, t := range tasks {
-		placed(p.addToOpenBatch(t, i == 0))
+		placed(p.addToOpenBatch(by, t, i == 0))
 	}
 	return nil
 }
 
-// addToOpenBatch puts a task into the open batch. The caller holds mu.
-func (p *producer) addToOpenBatch(t encoded, startsCall bool) place {
+// addToOpenBatch puts a task into the last batch of the given caller, or a new one. mu must be held.
+func (p *producer) addToOpenBatch(by *caller, t encoded, startsCall bool) place {
 	before := p.ready()
 	var last *batch
-	if n := len(p.queue); n > 0 {
-		last = p.queue[n-1]
+	for _, b := range slices.Backward(p.queue) {
+		if b.caller.is(by) {
+			last = b
+			break
+		}
 	}
 	if last == nil || !last.hasSpace(len(t)) || p.aged(last) {
-		last = newBatch("")
+		last = newBatch(by)
 		p.queue = append(p.queue, last)
 	}
 	index := last.add(t, len(t))
@@ -107,7 +111,7 @@ func (p *producer) addToOpenBatch(t encoded, startsCall bool) place {
 
 // addNamed puts the tasks of a call with a request ID into separate batches, and passes their
 // places to the callback.
-func (p *producer) addNamed(ctx context.Context, tasks []encoded, placed func(place)) error {
+func (p *producer) addNamed(ctx context.Context, by *caller, tasks []encoded, placed func(place)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -115,7 +119,7 @@ func (p *producer) addNamed(ctx context.Context, tasks []encoded, placed func(pl
 	}
 	p.start()
 	for part := 0; len(tasks) > 0; part++ {
-		b := newBatch("")
+		b := newBatch(by)
 		for ; len(tasks) > 0; tasks = tasks[1:] {
 			size := dividingSize(ctx, tasks[0])
 			if len(b.tasks) > 0 && !b.hasSpace(size) {
@@ -192,7 +196,7 @@ func (p *producer) ready() bool {
 	case 1:
 		return p.sending == 0 || p.queue[0].large() || (p.slow >= slowRequests && p.outage == nil)
 	}
-	return true // all but the last are full
+	return true // all but the last are full, or have other callers
 }
 
 // start starts the senders with the first task, so that a client that enqueues nothing has none.

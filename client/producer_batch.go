@@ -32,8 +32,9 @@ const (
 // Invariant: tasks does not change while inFlight is set, and maybeSent implies inFlight. A task
 // that a server may have seen is therefore never withdrawn.
 type batch struct {
-	name  string    // the caller's request ID, if any; the batch then belongs to that call alone
-	began time.Time // when the first task was added
+	name   string    // the caller's request ID, if any; the batch then belongs to that call alone
+	caller *caller   // whose credentials it is sent with; nil for the client's own
+	began  time.Time // when the first task was added
 
 	// Guarded by producer.mu.
 	tasks     []encoded
@@ -48,9 +49,9 @@ type batch struct {
 	receipts []Receipt // one for each task, in order
 }
 
-// newBatch returns an empty batch with the given request ID, which may be empty.
-func newBatch(name string) *batch {
-	return &batch{name: name, began: time.Now(), done: make(chan struct{})}
+// newBatch returns an empty batch for the tasks of a caller, which may be nil.
+func newBatch(by *caller) *batch {
+	return &batch{caller: by, began: time.Now(), done: make(chan struct{})}
 }
 
 // hasSpace reports whether a task of the given size can join the batch. A task above

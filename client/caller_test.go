@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -79,18 +81,67 @@ func startWithTokens(t *testing.T) string {
 // team has a token that reads only its own queue, and a task there.
 type team struct{ token, task string }
 
-func newTeam(t *testing.T, service *client.Client, queue string) team {
+func newToken(t *testing.T, service *client.Client, role, queue string) string {
 	t.Helper()
-	req := &rowlockv1.CreateTokenRequest{Name: queue, Grants: []*rowlockv1.Grant{{Role: "reader", Queues: []string{queue}}}}
+	req := &rowlockv1.CreateTokenRequest{Name: queue, Grants: []*rowlockv1.Grant{{Role: role, Queues: []string{queue}}}}
 	created, err := rowlockv1.NewAccessServiceClient(service.Conn()).CreateToken(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return created.GetSecret()
+}
+
+func newTeam(t *testing.T, service *client.Client, queue string) team {
+	t.Helper()
 	receipt, err := service.Enqueue(t.Context(), SendEmail{}, client.Queue(queue))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return team{created.GetSecret(), receipt.ID}
+	return team{newToken(t, service, "reader", queue), receipt.ID}
+}
+
+func withHeader(ctx context.Context, token string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
+}
+
+// TestAnEnqueueHasItsCallersToken lets two teams enqueue at once, into their own queue and into that of the other.
+func TestAnEnqueueHasItsCallersToken(t *testing.T) {
+	t.Parallel()
+	addrs := []string{startWithTokens(t)}
+	service := newClient(t, client.Config{Addrs: addrs, CallCredentials: contextCredentials{}})
+	tokens := map[string]string{}
+	for _, queue := range []string{"sales", "payroll"} {
+		tokens[queue] = newToken(t, service, "producer", queue)
+	}
+
+	for name, test := range map[string]struct {
+		credentials credentials.PerRPCCredentials
+		as          func(context.Context, string) context.Context
+	}{
+		"metadata":            {nil, withHeader},
+		"credentials":         {contextCredentials{}, withToken},
+		"request credentials": {contextCredentials{onlyInRequests: true}, withToken},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newClient(t, client.Config{Addrs: addrs, CallCredentials: test.credentials})
+			var calls sync.WaitGroup
+			for team, token := range tokens {
+				ctx := test.as(t.Context(), token)
+				for _, queue := range slices.Repeat([]string{"sales", "payroll"}, 10) {
+					calls.Go(func() {
+						_, err := c.Enqueue(ctx, SendEmail{}, client.Queue(queue))
+						_, manyErr := c.EnqueueMany(ctx, []client.NewTask{{Args: SendEmail{}, Options: []client.Option{client.Queue(queue)}}})
+						for _, err := range []error{err, manyErr} {
+							if isOwn := team == queue; (err == nil) != isOwn || errors.Is(err, client.ErrDenied) == isOwn {
+								t.Errorf("%s enqueued to %s, and got the error %v", team, queue, err)
+							}
+						}
+					})
+				}
+			}
+			calls.Wait()
+		})
+	}
 }
 
 func TestASharedWaitHasItsCallersToken(t *testing.T) {
@@ -104,9 +155,6 @@ func TestASharedWaitHasItsCallersToken(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	withHeader := func(ctx context.Context, token string) context.Context {
-		return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
-	}
 	for name, test := range map[string]struct {
 		config client.Config
 		as     func(context.Context, string) context.Context
