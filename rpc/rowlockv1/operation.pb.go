@@ -820,7 +820,7 @@ type CountOperationResponse struct {
 	Complete bool `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
 	// The matching tasks by state. States without a match are omitted.
 	States []*StateCount `protobuf:"bytes,6,rep,name=states,proto3" json:"states,omitempty"`
-	// Set for failed_only: the selection that was counted.
+	// Set for failed_only: the selection that was counted. Over HTTP, it omits its empty criteria.
 	Selection *Selection `protobuf:"bytes,7,opt,name=selection,proto3" json:"selection,omitempty"`
 	// Set for a retry: how many of the matching tasks it would skip for an unmet dependency. They are included in matched, states and
 	// examples.

@@ -116,6 +116,9 @@ func TestDecodesAllProtoJSONForms(t *testing.T) {
 		} {
 			fill(random, m.ProtoReflect(), 3)
 			for _, form := range []protojson.MarshalOptions{{}, {UseProtoNames: true}, {Multiline: true, EmitDefaultValues: true}, {UseEnumNumbers: true}} {
+				if _, selects := m.(selecting); selects && form.EmitDefaultValues {
+					continue // an empty criterion is refused
+				}
 				text, err := form.Marshal(m)
 				if err != nil {
 					t.Fatal(err)

@@ -24,10 +24,11 @@ import (
 )
 
 // This file encodes responses as JSON. The output is that of protojson with UseProtoNames and
-// EmitDefaultValues, with two differences:
+// EmitDefaultValues, with three differences:
 //
 //   - Invalid UTF-8 is replaced instead of causing an error.
 //   - Some responses embed a payload or result verbatim, if it is JSON (see bytesToEmbed).
+//   - An empty field is omitted if a program that sends it back would be refused (see omitsEmpty).
 //
 // protojson would take over a third of the server's CPU time per task, so the encoder reads the
 // generated structs directly. It supports only the types that responses use.
@@ -52,6 +53,9 @@ type encoder struct {
 	// base64.
 	embedsJSON bool
 
+	// isCount is set for the response to CountOperation.
+	isCount bool
+
 	err error // all errors so far
 }
 
@@ -61,6 +65,8 @@ func encode(buffer []byte, response proto.Message) ([]byte, error) {
 	switch response.(type) {
 	case *pb.LeaseResponse, *pb.GetTaskResponse, *pb.WaitTaskResponse:
 		e.embedsJSON = true
+	case *pb.CountOperationResponse:
+		e.isCount = true
 	}
 
 	e.writeValue(reflect.ValueOf(response))
@@ -128,6 +134,7 @@ func (e *encoder) writeFields(v reflect.Value) {
 		case field.verbatim && e.embedsJSON:
 			e.writeEmbedded(v.Interface(), field.key)
 		case field.optional && value.IsNil(): // an unset field is omitted
+		case e.omitsEmpty(holder.Type(), field) && isEmpty(value):
 		case value.Kind() == reflect.Interface:
 			// A oneof points to a wrapper struct, whose only field is the one that is set.
 			e.writeFields(value.Elem())
@@ -137,6 +144,18 @@ func (e *encoder) writeFields(v reflect.Value) {
 			e.writeRaw(",")
 		}
 	}
+}
+
+// omitsEmpty reports whether a field is omitted if it is empty. Programs send a schedule's tasks back,
+// perhaps to a server that does not know former_kinds. They also start an operation with the
+// selection that its count has returned, which must have no empty criterion (criteria.go).
+func (e *encoder) omitsEmpty(holder reflect.Type, field structField) bool {
+	return field.key == `"former_kinds":` || (e.isCount && holder == reflect.TypeFor[pb.Selection]())
+}
+
+// isEmpty reports whether v is an empty string or list.
+func isEmpty(v reflect.Value) bool {
+	return (v.Kind() == reflect.String || v.Kind() == reflect.Slice) && v.Len() == 0
 }
 
 // writeEmbedded writes a field such as payload_json by copying the content of the corresponding bytes

@@ -1,6 +1,7 @@
 package operations_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -57,6 +58,40 @@ func TestOperationLifecycle(t *testing.T) {
 		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "it is done") {
 			t.Errorf("got %v", err)
 		}
+	})
+}
+
+func TestEmptyCriterionIsRefusedOverHTTP(t *testing.T) {
+	servertest.Simulate(t, func(_ *testing.T, m *rpctest.Member) {
+		m.Enqueue(&pb.NewTask{Queue: "mail"}, &pb.NewTask{Queue: "invoices"})
+		for _, path := range []string{"/v1/operations", "/v1/operations:count"} {
+			for name, values := range map[string][]string{
+				"queue":  {`""`, "null"},
+				"kind":   {`""`, "null"},
+				"where":  {`""`, "null", `" "`},
+				"states": {"[]", "null"},
+			} {
+				want := "selection." + name + " is empty"
+				for _, value := range values {
+					body := fmt.Sprintf(`{"action": "delete", "selection": {%q: %s}}`, name, value)
+					m.ExpectCall("POST", path, body, want)
+					m.ExpectCall("POST", path+"?action=delete", body, want)
+				}
+				query := map[bool]string{false: "=", true: "[]="}[name == "states"]
+				m.ExpectCall("POST", path+"?selection."+name+query, `{"action": "delete"}`, want)
+			}
+		}
+
+		// A caller who means all queues leaves the criterion out.
+		for _, selection := range []string{`null`, `{}`, `{"states": ["pending"], "keep_dependencies": null}`} {
+			m.ExpectCall("POST", "/v1/operations:count", `{"action": "delete", "selection": `+selection+`}`, `"matched":"2"`)
+		}
+
+		// Programs start a retry with the selection that its count has returned.
+		counted := m.JSON("POST", "/v1/operations:count", `{"action": "retry", "selection": {"queue": "mail"}, "failed_only": true}`)
+		body, err := json.Marshal(map[string]any{"action": "retry", "selection": counted["selection"]})
+		m.Check(err)
+		m.ExpectCall("POST", "/v1/operations", string(body), `"operation":`, `"queue":"mail"`)
 	})
 }
 
