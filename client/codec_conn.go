@@ -423,6 +423,7 @@ func (c *codecConn) encodeImports(ctx context.Context, tasks []*rowlockv1.Task) 
 		}
 		fields = append(fields, field{subjectOf(task), &task.Payload})
 		fields = append(fields, field{ResultSubject(task.GetId()), &task.Result})
+		fields = append(fields, field{ResultSubject(task.GetId()), &task.ResultTypes})
 
 		for _, f := range fields {
 			if len(*f.data) == 0 {

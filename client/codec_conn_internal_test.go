@@ -37,7 +37,11 @@ func (silentConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) 
 // secretFields are the API's bytes fields that hold user data.
 var secretFields = map[protoreflect.Name]bool{
 	"payload": true, "result": true, "completed": true, "value": true, "value_types": true, "error_detail": true,
+	"result_types": true, "detail": true,
 }
+
+// withoutDetail are the fields whose errors never have a detail.
+var withoutDetail = map[protoreflect.Name]bool{"step_errors": true, "failing_step": true, "last_error": true}
 
 // otherBytes are the remaining bytes fields, such as files and hashes. A new bytes field must be added to one of the two lists, and
 // codecConn must handle it if it is secret.
@@ -55,6 +59,7 @@ func plant(t *testing.T, m protoreflect.Message, text string, depth int) (n int)
 		switch {
 		case f.IsMap(), f.Message() != nil && (depth == 0 || f.Message().ParentFile().Package() != "rowlock.v1"):
 		case f.Message() != nil && f.ContainingOneof() != nil && m.WhichOneof(f.ContainingOneof()) != nil: // it would replace a planted field
+		case withoutDetail[f.Name()]:
 		case f.Kind() == protoreflect.BytesKind:
 			if !secretFields[f.Name()] && !otherBytes[f.Name()] {
 				t.Errorf("%s is in neither secretFields nor otherBytes", f.FullName())

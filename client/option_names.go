@@ -20,7 +20,7 @@ var optionNames = map[string]string{
 	"debounce_max_seconds": "the limit of Debounce", "singleton_key": "Singleton", "sticky_key": "Sticky", "labels": "Label",
 	"dependencies": "DependsOnFailure or DependsOnEnd", "on_parent_failure": "CancelOnParentFailure", "batch_id": "InBatch",
 	"ref": "the name in the graph", "added_by": "WithLease", "on_failure": "OnFinalFailure",
-	"on_failure.kind": "the kind of OnFinalFailure", "on_failure.queue": "the queue of OnFinalFailure",
+	"on_failure.kind": "the kind of OnFinalFailure", "on_failure.queue": "the queue of OnFinalFailure", "former_kinds": "the former kinds",
 	// Batches
 	"on_success": "OnSuccess", "on_death": "OnDeath", "on_complete": "OnComplete", "idle_timeout_seconds": "IdleTimeout",
 	// Schedules

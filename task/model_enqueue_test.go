@@ -105,10 +105,12 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 		}
 	}
 	var instead *modelTask
-	if owned && n.UniqueMode == task.UniqueReplace {
+	if owned && m.replaces(holder, n) {
 		instead = holder
 	}
 	switch {
+	case instead != nil && slices.Contains(waits, instead.ID):
+		return task.Item{ID: instead.ID, Code: task.DependencyFailed}
 	case !m.fits(q, len(n.Payload), instead):
 		return task.Item{Code: task.QueueFull}
 	case instead != nil:
@@ -121,8 +123,8 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 	n.UniqueWindow = m.windowOf(key, n)
 	t := m.newTask(q, n)
 	never := m.enterDependencies(t, n, workflow)
-	if owned && m.follows(holder, n) {
-		t.follow(holder.ID)
+	if predecessor := m.keys[key].holder; owned && m.owns(predecessor, key) && m.follows(m.live[predecessor], n) {
+		t.follow(predecessor)
 	}
 	if n.UniqueKey != "" {
 		m.yieldKey(key)

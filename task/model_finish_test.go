@@ -42,12 +42,14 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 	}
 	switch o.Kind {
 	case task.OutcomeComplete:
-		t.Result = o.Data
+		at := len(o.Data) - int(o.TypesLen)
+		t.Result = o.Data[:at]
+		t.ResultTypes = o.Data[at:]
 		m.toHistory(t, task.Completed, task.NoReason)
 	case task.OutcomeFail:
-		m.fail(t, task.CauseFailed, string(o.Data), o.Delay)
+		m.fail(t, task.CauseFailed, string(o.Data), o.Detail, o.Delay)
 	case task.OutcomeFailPermanent:
-		m.fail(t, task.CausePermanent, string(o.Data), 0)
+		m.fail(t, task.CausePermanent, string(o.Data), o.Detail, 0)
 	case task.OutcomeSnooze:
 		if m.level >= rerunLevel && m.overtaken(t) {
 			m.giveWay(t)
@@ -105,11 +107,11 @@ func (m *model) timeOut(t *modelTask) {
 	if m.revoke(t, task.RevokedTimeout); m.cancelIfStopping(t) {
 		return
 	}
-	m.fail(t, task.CauseTimeout, fmt.Sprintf("attempt timed out after %.3f s", float64(t.Timeout)/float64(second)), 0)
+	m.fail(t, task.CauseTimeout, fmt.Sprintf("attempt timed out after %.3f s", float64(t.Timeout)/float64(second)), nil, 0)
 }
 
 // fail records a failed attempt. The task backs off, or becomes a dead letter if it has no attempts left.
-func (m *model) fail(t *modelTask, cause task.Cause, text string, atLeast task.Duration) {
+func (m *model) fail(t *modelTask, cause task.Cause, text string, detail []byte, atLeast task.Duration) {
 	if cause != task.CausePermanent {
 		m.countForBreaker(t, text)
 	}
@@ -118,6 +120,11 @@ func (m *model) fail(t *modelTask, cause task.Cause, text string, atLeast task.D
 	t.LostLeases = 0
 	m.queueOf(t).Failures++
 	m.addError(t, cause, text)
+	if last := &t.Errors[len(t.Errors)-1]; len(detail) > task.MaxAttemptDetail {
+		last.DetailDropped = true
+	} else {
+		last.Detail = string(detail)
+	}
 	if atLeast == 0 {
 		m.noteFailure(t)
 	}
@@ -296,7 +303,7 @@ func (m *model) cutErrors(c *task.CutErrors) task.Result {
 	}
 	size := func(errors []task.AttemptError) (n int) {
 		for _, e := range errors {
-			n += 12 + len(e.Message) + len(e.Worker)
+			n += 12 + len(e.Message) + len(e.Detail) + len(e.Worker)
 		}
 		return n
 	}
@@ -307,6 +314,8 @@ func (m *model) cutErrors(c *task.CutErrors) task.Result {
 		}
 		last := t.Errors[len(t.Errors)-1]
 		last.Message = last.Message[:min(len(last.Message), 100)] + cutMark
+		last.DetailDropped = last.DetailDropped || last.Detail != ""
+		last.Detail = ""
 		var kept []task.AttemptError
 		for _, e := range t.Errors {
 			if e.At <= m.cutsAfter {

@@ -258,7 +258,7 @@ func (r random) imported() task.ImportedTask {
 		}
 		f, finished := r.m.finished[id]
 		if _, live := r.m.live[id]; finished {
-			t.Ended = append(t.Ended, task.ParentOutcome{ID: id, Ref: f.Ref, State: f.State, Result: f.Result})
+			t.Ended = append(t.Ended, f.Outcome())
 		} else if !live {
 			t.Ended = append(t.Ended, task.ParentOutcome{ID: id})
 		}

@@ -51,7 +51,7 @@ func (m *model) outdate(n task.NewTask, merged *modelTask) {
 	for _, t := range m.live {
 		hadKey := t.State == task.DeadLetter && t.UniqueKey == n.UniqueKey && cmp.Or(t.OriginQueue, t.Queue) == n.Queue
 		hasKey := m.keys[key].holder == t.ID && m.owns(t.ID, key)
-		if (hadKey || hasKey) && t.Kind == n.Kind && len(t.Journal.Entries) == 0 {
+		if (hadKey || hasKey) && isKindOf(t.Kind, n) && len(t.Journal.Entries) == 0 {
 			t.Outdated = t != merged
 		}
 	}
@@ -127,7 +127,7 @@ func (r random) copyFinished() task.Command {
 		case p.State != task.None && !p.State.Finished():
 			p.State = task.DeadLetter
 		case p.State == task.Completed && r.number("result is gone", 0, 3) == 3:
-			p.Result, p.Omitted = nil, true
+			p.Omit()
 		}
 	}
 	if r.number("lacks its original", 0, 19) == 19 {

@@ -98,7 +98,22 @@ func (m *model) putSchedule(c *task.PutSchedule) task.Result {
 	return task.Result{Items: []task.Item{{ID: s.ID, Other: s.Revision}}}
 }
 
+// encodeTemplate encodes what a schedule enqueues, without the former kinds.
 func encodeTemplate(t task.NewTask, g *task.TaskGroup) []byte {
+	t.FormerKinds = nil
+	if g != nil {
+		g = new(*g)
+		g.Tasks = slices.Clone(g.Tasks)
+		for i := range g.Tasks {
+			g.Tasks[i].FormerKinds = nil
+		}
+		for i, callback := range g.Callbacks {
+			if callback != nil {
+				g.Callbacks[i] = new(*callback)
+				g.Callbacks[i].FormerKinds = nil
+			}
+		}
+	}
 	return task.AppendCommand(nil, &task.PutSchedule{Template: t, Group: g})
 }
 
@@ -401,8 +416,12 @@ func (m *model) wouldAccept(s *modelSchedule, t modelTick) bool {
 				gone = append(gone, h.holder)
 			}
 		case task.UniqueDebounce:
-			if owned && m.merges(m.live[h.holder], n) {
+			replaces := owned && m.replaces(m.live[h.holder], n)
+			if owned && m.merges(m.live[h.holder], n) || replaces && slices.Contains(waits, h.holder) {
 				return false
+			}
+			if replaces {
+				gone = append(gone, h.holder)
 			}
 		}
 	}

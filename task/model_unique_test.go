@@ -15,10 +15,28 @@ func (m *model) modeAgainst(h modelHold, n task.NewTask) task.UniqueMode {
 	if holder, live := m.live[h.holder]; live {
 		kind = &holder.Kind
 	}
-	if m.level >= task.LevelKeysHaveKinds && n.UniqueMode != task.UniqueDebounce && kind != nil && *kind != n.Kind {
+	if m.level >= task.LevelKeysHaveKinds && n.UniqueMode != task.UniqueDebounce && kind != nil && !isKindOf(*kind, n) {
 		return task.UniqueReject
 	}
 	return n.UniqueMode
+}
+
+// isKindOf reports whether kind is the present or a former kind of a new task.
+func isKindOf(kind string, n task.NewTask) bool {
+	return kind == n.Kind || slices.Contains(n.FormerKinds, kind)
+}
+
+// replaces reports whether a new task cancels the live holder of its key, unless that is in progress.
+func (m *model) replaces(holder *modelTask, n task.NewTask) bool {
+	if n.UniqueMode != task.UniqueDebounce {
+		return n.UniqueMode == task.UniqueReplace
+	}
+	isMember := holder.Workflow != 0 || holder.Batch != 0 || holder.joined || holder.SpawnedBy != 0
+	isAwaited := m.hasChild(holder.ID) || len(m.liveWhere(func(other *modelTask) bool { return other.waitsFor(holder.ID) })) > 0
+	asFormerKind := n
+	asFormerKind.Kind = holder.Kind
+	return holder.Kind != n.Kind && isKindOf(holder.Kind, n) && m.merges(holder, asFormerKind) &&
+		!isMember && !isAwaited && len(holder.Journal.Entries) == 0
 }
 
 // rememberKind records the kind and the end of a task that leaves its key.
@@ -58,7 +76,7 @@ func (m *model) releaseKey(t *modelTask, as task.State) {
 // follows reports whether a new task waits for the holder whose key it takes.
 func (m *model) follows(holder *modelTask, n task.NewTask) bool {
 	return m.level >= task.LevelPredecessors && n.UniqueMode == task.UniqueDebounce &&
-		holder.State == task.Running && holder.Kind == n.Kind && len(holder.Journal.Entries) == 0
+		holder.State == task.Running && isKindOf(holder.Kind, n) && len(holder.Journal.Entries) == 0
 }
 
 func (m *model) importFollows(t task.ImportedTask) bool {
@@ -67,7 +85,7 @@ func (m *model) importFollows(t task.ImportedTask) bool {
 		return false
 	}
 	key := modelKey{q.Number, t.UniqueKey}
-	return m.keys[key].holder == t.Predecessor && m.owns(t.Predecessor, key) && m.live[t.Predecessor].Kind == t.Kind
+	return m.keys[key].holder == t.Predecessor && m.owns(t.Predecessor, key) && isKindOf(m.live[t.Predecessor].Kind, t.NewTask)
 }
 
 // follow makes a task wait for a predecessor that is not one of its parents.

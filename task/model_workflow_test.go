@@ -96,7 +96,8 @@ func (m *model) retainOutcome(t *modelTask, to task.State) {
 	}
 	o := task.ParentOutcome{ID: t.ID, Ref: t.Ref, State: to}
 	if to == task.Completed {
-		o.Result = t.Result
+		o.Result = slices.Concat(t.Result, t.ResultTypes)
+		o.TypesLen = uint32(len(t.ResultTypes))
 	}
 	m.kept[t.ID] = o
 }
@@ -121,7 +122,7 @@ func (m *model) outcomes(t task.Task) []task.ParentOutcome {
 		}
 		o := m.kept[e.Parent]
 		if len(o.Result) > remaining {
-			o.Result, o.Omitted = nil, true
+			o.Omit()
 		}
 		remaining -= len(o.Result)
 		out = append(out, o)
@@ -516,7 +517,7 @@ func (r random) plainChild() task.Command {
 		id := task.ID(r.number("parent", 1, max(int(r.m.lastID), 1)))
 		n.Edges = append(n.Edges, task.Edge{Parent: id, When: r.when()})
 		if f, ok := r.m.finished[id]; ok {
-			n.Ended = append(n.Ended, task.ParentOutcome{ID: id, Ref: f.Ref, State: f.State, Result: f.Result})
+			n.Ended = append(n.Ended, f.Outcome())
 		}
 	}
 	return &task.Enqueue{Tasks: []task.NewTask{n}}

@@ -95,6 +95,44 @@ func result(t *testing.T, c *client.Client, id string) string {
 	return string(info.Result)
 }
 
+// TestErrorTextIsStoredEncrypted follows an error that is too long to be stored whole to readers with and without the key.
+func TestErrorTextIsStoredEncrypted(t *testing.T) {
+	t.Parallel()
+	c := newKeyFile(t, keyring.NewKey(time.Now())).connect()
+	bare := connect()
+	t.Cleanup(func() { _ = bare.Close() })
+	text := "card 4242" + strings.Repeat("é", 5000)
+	serve(t, c, worker.Config{Queues: map[string]int{"error-text": 1}}, func(worker.HandlerFunc) worker.HandlerFunc {
+		return func(context.Context, *worker.RawTask) error { return errors.New(text) }
+	})
+	id := post(t, c, "error-text", "one", client.MaxAttempts(1))
+
+	check := func(when string) *client.TaskInfo {
+		t.Helper()
+		info, err := c.Wait(t.Context(), id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if e := info.Errors[0]; e.Message != "errors.errorString" || e.Detail != text[:4095] || e.StoredDetail != "" {
+			t.Errorf("%s, with the key: got %.200v", when, e)
+		}
+		hidden, err := bare.Get(t.Context(), id)
+		if err != nil || hidden.Errors[0].Detail != "" || hidden.Errors[0].StoredDetail == "" {
+			t.Errorf("%s, without the key: got %.200v, %v", when, hidden, err)
+		}
+		return info
+	}
+	decoded := check("after the attempt")
+
+	if _, err := c.Delete(t.Context(), id); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Import(t.Context(), []*client.TaskInfo{decoded}); err != nil {
+		t.Fatal(err)
+	}
+	check("after an import of the decoded task")
+}
+
 // TestHandlersSeePlaintext checks that handlers and middleware get decoded payloads and parent results, whether encrypted with any of the
 // keys or not at all, and that results are stored encrypted.
 func TestHandlersSeePlaintext(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 // TestEveryFieldIsModelledOrRefused fails when a request gains a field. Model it and add it to accepted, or list it here.
 func TestEveryFieldIsModelledOrRefused(t *testing.T) {
 	refused := map[protoreflect.Name]string{
-		"NewTask": "payload_json", "SignalTaskRequest": "payload_json", "ListStepsRequest": "after",
+		"NewTask": "payload_json former_kinds", "SignalTaskRequest": "payload_json", "ListStepsRequest": "after",
 		"EnqueueRequest": "digest request_ids",
 	}
 	for name, fields := range acceptedFields {

@@ -65,7 +65,7 @@ the option's value. A [queue's settings](../guides/queues.md) provide the defaul
 func TestTaskOptionsPage(t *testing.T) {
 	flags := findCommand(t, rootCommand(testProgram()), "enqueue").Flags()
 	languages := []string{"Go", "Python", "TypeScript", "HTTP"}
-	notOptions := []string{"kind", "payload", "payload_json", "ref", "added_by"}
+	notOptions := []string{"kind", "payload", "payload_json", "ref", "added_by", "former_kinds"}
 	listed := map[string][]string{"HTTP": notOptions}
 	page, guide := optionsIntroduction, ""
 	for line := range strings.Lines(strings.TrimSpace(optionNames)) {

@@ -200,7 +200,7 @@ func TestClientTasksRoundTrip(t *testing.T) {
 		}},
 		{Args: client.Raw("bytes", []byte{0, 255}), Options: []client.Option{
 			client.RunAt(time.Unix(1_900_000_000, 123_456_000)), client.Unique("u"), client.UniqueMode(client.Return), client.UniqueFor(time.Hour), client.Sticky("y"),
-			client.GiveUpAfter(time.Hour), client.Cost(40),
+			client.GiveUpAfter(time.Hour), client.Cost(40), func(t *rowlockv1.NewTask) { t.FormerKinds = []string{"raw"} },
 		}},
 		{Args: client.Raw("json", []byte(`{"b": 1.50, "a": 1}`))}, // The bytes may be signed.
 		{Args: greeting{"zero \x00"}},

@@ -76,11 +76,15 @@ func (s secretSite) run(t *testing.T, queue, kind, payload string, flags ...stri
 	})
 }
 
-// wantError checks the stored error of a task, and that its output has the marker.
+// wantError checks the stored error of a task, and that its detail and its output have the marker.
 func (s secretSite) wantError(t *testing.T, task *client.TaskInfo, want string) {
 	t.Helper()
 	if len(task.Errors) == 0 || task.Errors[len(task.Errors)-1].Message != want {
 		t.Fatalf("%s: got the errors %+v, want %q", task.Kind, task.Errors, want)
+	}
+	_, shown, _ := strings.Cut(must(t, s.Node, "task", "get", task.ID, "--payload-keys", s.keyFile, "-o", "json"), `"detail":`)
+	if detail, _, _ := strings.Cut(shown, "\n"); !strings.Contains(detail, marker) {
+		t.Errorf("%s: with the keys, the detail is %s", task.Kind, detail)
 	}
 	cluster.Eventually(t, "the full error of "+task.Kind+" in its output", func(context.Context) (bool, error) {
 		return strings.Contains(must(t, s.Node, "task", "logs", task.ID, "--payload-keys", s.keyFile), marker), nil

@@ -18,7 +18,7 @@ import (
 // Every field of NewTask that is not listed here must survive every way of copying a task.
 var (
 	// enqueueOnlyFields take effect at enqueue and are not stored with the task. A schedule's template keeps them.
-	enqueueOnlyFields = []protoreflect.Name{"payload_json", "delay_seconds", "ttl_seconds", "unique_mode", "debounce_max_seconds"}
+	enqueueOnlyFields = []protoreflect.Name{"payload_json", "delay_seconds", "ttl_seconds", "unique_mode", "debounce_max_seconds", "former_kinds"}
 	// placementFields tie one task to a time or to other tasks.
 	placementFields = []protoreflect.Name{"run_at", "depends_on", "dependencies", "on_parent_failure", "ref", "batch_id", "added_by"}
 )

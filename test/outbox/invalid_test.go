@@ -18,6 +18,7 @@ import (
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/clienttest"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -151,6 +152,23 @@ func TestOutboxRefusesWhatTheServerRefuses(t *testing.T) {
 			t.Errorf("enqueued %d rows with error %v, want %d: %q", enqueued, err, accepted+2, column(db, "SELECT error FROM rowlock_outbox"))
 		}
 	})
+}
+
+// A row's writer cannot know the cluster's level. Below the level of former kinds, the row is sent without them.
+func TestRelaySendsFormerKindsIfItCan(t *testing.T) {
+	for level, wantRejected := range map[int]int{protocol.LevelFormerKinds: 0, protocol.LevelFormerKinds - 1: 1} {
+		server := must(rowlock.Open(t.Context(), rowlock.Config{Dir: t.TempDir(), MaxFeatureLevel: level}))
+		defer server.Close()
+		d, c := sqlite(t), server.Client()
+		db := d.open(t)
+		must(c.Enqueue(t.Context(), client.Raw("old", nil), client.Unique("taken")))
+
+		renamed := func(n *rowlockv1.NewTask) { n.FormerKinds = []string{"old"} }
+		for _, key := range []string{"taken", "free"} {
+			must(0, d.table().Enqueue(t.Context(), db, receipt{}, client.Queue(client.DefaultQueue), client.Unique(key), client.UniqueMode(client.Return), renamed))
+		}
+		drain(t, d.relay(db, c), 2-wantRejected, wantRejected)
+	}
 }
 
 func TestRelayDeliversToTheMemoryClient(t *testing.T) {

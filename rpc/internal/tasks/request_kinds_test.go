@@ -31,7 +31,11 @@ func TestRequestIDOfAnotherKindIsAConflict(t *testing.T) {
 			servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 				m.Check(request(m, &pb.NewTask{Queue: "q", Kind: "invoice", Payload: []byte(`"at noon"`)}))
 				m.Check(request(m, &pb.NewTask{Queue: "q", Kind: "invoice", Payload: []byte(`"at one"`)}))
-				err := request(m, &pb.NewTask{Queue: "q", Kind: "ship"})
+				m.Check(request(m, &pb.NewTask{Queue: "q", Kind: "bill", FormerKinds: []string{"invoice"}}))
+				if ids := m.ListAll(&pb.ListTasksRequest{}); len(ids) > 1 {
+					t.Errorf("the tasks %v were enqueued", ids)
+				}
+				err := request(m, &pb.NewTask{Queue: "q", Kind: "ship", FormerKinds: []string{"send"}})
 				if got := rpctest.ReasonOf(err); got != "request_id_used" {
 					t.Errorf("got %v, want request_id_used", err)
 				}
@@ -48,6 +52,26 @@ func TestKeyOfAnotherKindNamesTheRemedy(t *testing.T) {
 		m.Check(err)
 		if got := resp.GetResults()[0].GetError(); got.GetReason() != "unique_taken" || !strings.Contains(got.GetMessage(), "put the kind in the key") {
 			t.Errorf("got %v, want unique_taken with the remedy", got)
+		}
+	})
+}
+
+func TestScheduleKeepsFormerKindsForItsTicks(t *testing.T) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
+		former := m.Enqueue(&pb.NewTask{Queue: "q", Kind: "invoice", UniqueKey: "daily"})[0]
+		m.PutManual("s", &pb.NewTask{Queue: "q", Kind: "bill", FormerKinds: []string{"invoice"}, UniqueKey: "daily", UniqueMode: pb.UniqueMode_replace})
+		m.ExpectCall("GET", "/v1/schedules/s", "", `"former_kinds":["invoice"]`)
+		m.Trigger("s")
+		if got := m.Get(former).GetReason(); got != "replaced" {
+			t.Errorf("the former holder has the reason %q", got)
+		}
+	})
+}
+
+func TestFormerKindsAreValidated(t *testing.T) {
+	servertest.Simulate(t, func(_ *testing.T, m *rpctest.Member) {
+		for _, kinds := range []string{`"a\n"`, `"` + strings.Repeat("a", 129) + `"`, strings.Repeat(`"a",`, 32) + `"a"`} {
+			m.ExpectCall("POST", "/v1/tasks", `{"tasks": [{"queue": "q", "former_kinds": [`+kinds+`]}]}`, "INVALID_ARGUMENT", "former_kinds")
 		}
 	})
 }
