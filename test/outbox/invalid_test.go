@@ -165,7 +165,7 @@ func TestRelaySendsFormerKindsIfItCan(t *testing.T) {
 
 		renamed := func(n *rowlockv1.NewTask) { n.FormerKinds = []string{"old"} }
 		for _, key := range []string{"taken", "free"} {
-			must(0, d.table().Enqueue(t.Context(), db, receipt{}, client.Queue(client.DefaultQueue), client.Unique(key), client.UniqueMode(client.Return), renamed))
+			must(0, d.table().Enqueue(t.Context(), db, receipt{}, client.Unique(key), client.UniqueMode(client.Return), renamed))
 		}
 		drain(t, d.relay(db, c), 2-wantRejected, wantRejected)
 	}
