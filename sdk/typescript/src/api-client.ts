@@ -1,9 +1,9 @@
 import type { query } from "./api.js";
 import type { CallOptions } from "./call.js";
 import type { Codec } from "./codec.js";
-import type { Encoding } from "./encode.js";
-import type { Requirement } from "./level.js";
-import type { Call, Caller } from "./link.js";
+import type { Encoding } from "./enqueue/encode.js";
+import type { Call, Caller } from "./transport/caller.js";
+import type { Requirement } from "./transport/level.js";
 
 /** The part of `Client` that its services, such as `Queues`, use. They cannot import `Client`, because it imports them. */
 export interface ApiClient {

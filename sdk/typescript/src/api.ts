@@ -40,7 +40,12 @@ const COUNTS = new Set(
 );
 
 function inMilliseconds(value: unknown): unknown {
-  return Array.isArray(value) ? value.map(inMilliseconds) : Math.round(Number(value) * 1e6) / 1e3;
+  return Array.isArray(value) ? value.map(inMilliseconds) : toMilliseconds(Number(value));
+}
+
+/** Converts the API's seconds. Rounding to microseconds removes the error of the multiplication. */
+export function toMilliseconds(seconds: number): number {
+  return Math.round(seconds * 1e6) / 1e3;
 }
 
 /** The names of the API's fields in the SDK's form. */

@@ -2,9 +2,9 @@ import { fromApi, part, requiredPart } from "./api.js";
 import type { ApiClient } from "./api-client.js";
 import type { CallOptions } from "./call.js";
 import { type Duration, seconds, sleep } from "./duration.js";
-import { type Encoding, encodeTask } from "./encode.js";
+import { type Encoding, encodeTask } from "./enqueue/encode.js";
+import { withLease } from "./enqueue/follow-ups.js";
 import type { ApiError } from "./errors.js";
-import { withLease } from "./lease.js";
 import type { NewTask } from "./task.js";
 import { checkNone, checkRequest, optionCheck } from "./unknown-options.js";
 

@@ -2,8 +2,8 @@
 import { inspect } from "node:util";
 import type { ApiClient } from "./api-client.js";
 import type { CallOptions } from "./call.js";
+import { chunkEnd, derivedId } from "./enqueue/chunks.js";
 import { type ApiError, errorOf, messageOf, RowlockError } from "./errors.js";
-import { chunkEnd, derived } from "./producer.js";
 
 /** The result for one task of a request that changes several. */
 export interface Change {
@@ -65,28 +65,36 @@ export function orThrow(changes: Change[]): Change[] {
   return changes;
 }
 
+/** A change of a list of tasks. */
+export interface ListChange<T> {
+  /** The custom method of the route, such as `cancel`. */
+  verb: string;
+  list: readonly T[];
+  /** Returns the body of the request for a part of the list. */
+  bodyOf(part: T[]): object;
+}
+
 /** Sends a list in as many requests as it needs, one after another. An empty list needs none. */
 export async function changeList<T>(
   client: ApiClient,
-  verb: string,
-  list: readonly T[],
-  bodyOf: (part: T[]) => object,
-  options: CallOptions,
+  { verb, list, bodyOf }: ListChange<T>,
+  { signal, requestId }: CallOptions,
 ): Promise<Change[]> {
   const changes: Change[] = [];
-  for (let from = 0, to = 0; from < list.length; from = to) {
-    to = chunkEnd(list, from, (item) => JSON.stringify(item).length, MAX_BYTES);
-    const requestId = from === 0 ? options.requestId : derived(options.requestId, `/${from}`);
+  let from = 0;
+  while (from < list.length) {
+    const to = chunkEnd(list, from, { maxBytes: MAX_BYTES, sizeOf: (item) => JSON.stringify(item).length });
+    const options = { signal, requestId: from === 0 ? requestId : derivedId(requestId, `/${from}`) };
     try {
-      changes.push(
-        ...(await changeTasks(client, verb, bodyOf(list.slice(from, to)), { requestId, signal: options.signal })),
-      );
+      const results = await changeTasks(client, verb, bodyOf(list.slice(from, to)), options);
+      changes.push(...results);
     } catch (cause) {
       if (from === 0) throw cause;
       // Any other code would promise that nothing was applied.
       const message = `${verb} failed after the first ${from} of ${list.length} tasks: ${messageOf(cause)}`;
       throw new RowlockError("unknown_outcome", message, { cause });
     }
+    from = to;
   }
   return changes;
 }

@@ -2,10 +2,11 @@
 
 import type { Logger } from "./call.js";
 import type { Codec } from "./codec.js";
-import type { ConnectionConfig, TlsConfig } from "./connection.js";
 import { type Duration, milliseconds } from "./duration.js";
-import type { EnqueueMiddleware } from "./encode.js";
-import type { Patience } from "./link.js";
+import type { EnqueueMiddleware } from "./enqueue/encode.js";
+import { RowlockError } from "./errors.js";
+import type { Patience } from "./transport/caller.js";
+import type { ConnectionConfig, TlsConfig } from "./transport/connection.js";
 import { optionCheck } from "./unknown-options.js";
 
 /** A client's options. Connection settings can also come from the environment. */
@@ -52,6 +53,8 @@ export const checkTls = optionCheck<TlsConfig>("tls", { ca: true, cert: true, ke
 
 const DEFAULT_RETRY = 30_000;
 const DEFAULT_ATTEMPT = 10_000;
+const DEFAULT_IN_FLIGHT = 4;
+const MAX_IN_FLIGHT = 16;
 const SILENT: Logger = { info: () => {}, warn: () => {} };
 
 /** Returns the time limits of calls that a configuration selects. */
@@ -61,6 +64,13 @@ export function patienceOf({ retryFor, attemptTimeout }: ClientConfig): Patience
     retryFor: retryFor === undefined ? milliseconds(usual, "ROWLOCK_CALL_TIMEOUT") : milliseconds(retryFor, "retryFor"),
     attemptTimeout: milliseconds(attemptTimeout ?? DEFAULT_ATTEMPT, "attemptTimeout"),
   };
+}
+
+/** Returns how many enqueue requests a configuration allows in flight. */
+export function inFlightOf(config: ClientConfig): number {
+  const inFlight = config.inFlight ?? DEFAULT_IN_FLIGHT;
+  if (Number.isInteger(inFlight) && inFlight >= 1 && inFlight <= MAX_IN_FLIGHT) return inFlight;
+  throw new RowlockError("invalid", `inFlight is ${inFlight}, want 1 to ${MAX_IN_FLIGHT}`);
 }
 
 /** Returns the logger that a configuration selects. */

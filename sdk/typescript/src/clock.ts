@@ -8,6 +8,9 @@ function real<F extends object>(current: F, name: string): F {
   return (current as { clock?: Record<string, F> }).clock?.[`_${name}`] ?? current;
 }
 
+/** The longest delay of a timer, in milliseconds. Node.js stores it in 32 signed bits, and fires a longer timer at once. */
+export const LONGEST_TIMER = 2 ** 31 - 1;
+
 export const setTimeout = real(timers.setTimeout, "setTimeout");
 export const clearTimeout = real(timers.clearTimeout, "clearTimeout");
 export const setInterval = real(timers.setInterval, "setInterval");

@@ -179,24 +179,46 @@ const REASONS: Record<string, ErrorCode> = {
   position_lost: "position_lost",
 };
 
-const ABORTED = 10;
+/** The gRPC status codes of errors. */
+const Grpc = {
+  CANCELLED: 1,
+  INVALID_ARGUMENT: 3,
+  DEADLINE_EXCEEDED: 4,
+  NOT_FOUND: 5,
+  ALREADY_EXISTS: 6,
+  PERMISSION_DENIED: 7,
+  RESOURCE_EXHAUSTED: 8,
+  FAILED_PRECONDITION: 9,
+  ABORTED: 10,
+  OUT_OF_RANGE: 11,
+  UNIMPLEMENTED: 12,
+  INTERNAL: 13,
+  UNAVAILABLE: 14,
+  UNAUTHENTICATED: 16,
+} as const;
 
-// By gRPC status code.
+/** The code of an error whose reason is not in `REASONS`. Any other status is `internal`. */
 const CODES: Record<number, ErrorCode> = {
-  1: "unavailable",
-  3: "invalid",
-  4: "unavailable",
-  5: "not_found",
-  6: "conflict",
-  7: "denied",
-  8: "overloaded",
-  9: "state",
-  10: "unavailable",
-  11: "invalid",
-  12: "invalid",
-  14: "unavailable",
-  16: "denied",
+  [Grpc.CANCELLED]: "unavailable",
+  [Grpc.INVALID_ARGUMENT]: "invalid",
+  [Grpc.DEADLINE_EXCEEDED]: "unavailable",
+  [Grpc.NOT_FOUND]: "not_found",
+  [Grpc.ALREADY_EXISTS]: "conflict",
+  [Grpc.PERMISSION_DENIED]: "denied",
+  [Grpc.RESOURCE_EXHAUSTED]: "overloaded",
+  [Grpc.FAILED_PRECONDITION]: "state",
+  [Grpc.ABORTED]: "unavailable",
+  [Grpc.OUT_OF_RANGE]: "invalid",
+  [Grpc.UNIMPLEMENTED]: "invalid",
+  [Grpc.UNAVAILABLE]: "unavailable",
+  [Grpc.UNAUTHENTICATED]: "denied",
 };
+
+/** Reports whether a JSON object is a server's error. Proxies have JSON errors too, with fields of the same names. */
+export function isApiError({ code = 0, status }: ApiError): boolean {
+  const isGrpcError = Number.isInteger(code) && code >= Grpc.CANCELLED && code <= Grpc.UNAUTHENTICATED;
+  return isGrpcError && typeof status === "string";
+}
 
 /** The URL of the guide to large values. Size errors end with it. `make version` keeps it current. */
 export const LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.13.0/docs/guides/large-values.md";
@@ -204,8 +226,8 @@ export const LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.13.0/doc
 /** Converts a server's error, of a whole request or of one task. */
 export function errorOf(e: ApiError, extra: ErrorDetails = {}): RowlockError {
   // An aborted request is retried, whatever its reason.
-  const byReason = e.code === ABORTED ? undefined : REASONS[e.reason ?? ""];
-  const code = byReason ?? CODES[e.code ?? 13] ?? "internal";
+  const byReason = e.code === Grpc.ABORTED ? undefined : REASONS[e.reason ?? ""];
+  const code = byReason ?? CODES[e.code ?? Grpc.INTERNAL] ?? "internal";
   return new RowlockError(code, e.message || e.status || "the server gave no reason", {
     reason: e.reason || undefined,
     existingId: code === "conflict" ? (extra.existingId ?? e.details?.task_id) : undefined,
@@ -216,6 +238,12 @@ export function errorOf(e: ApiError, extra: ErrorDetails = {}): RowlockError {
 /** Reports whether a request was refused because the cluster lacks memory, space or time. */
 export function isOverload(e: RowlockError): boolean {
   return ["no_memory", "no_space", "overloaded"].includes(e.code) && e.reason !== "journal_full";
+}
+
+/** Reports whether a call failed because no server could serve it in time, so that it may succeed later. */
+export function isOutage(error: unknown): boolean {
+  if (!RowlockError.is(error)) return false;
+  return error.code === "unavailable" || error.code === "unknown_outcome" || error.code === "overloaded";
 }
 
 /** Reports whether a value is an error. Under Jest, those of Node.js itself belong to another realm and fail `instanceof`. */

@@ -2,7 +2,7 @@
 import { inspect } from "node:util";
 import type { CallOptions } from "./call.js";
 import { RowlockError } from "./errors.js";
-import type { Requirement } from "./level.js";
+import type { Requirement } from "./transport/level.js";
 import { CALL_OPTIONS } from "./unknown-options.js";
 
 /** Options of writes that can be conditional. */

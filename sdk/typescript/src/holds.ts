@@ -4,6 +4,7 @@ import { fromApi } from "./api.js";
 import type { CallOptions } from "./call.js";
 import type { Duration } from "./duration.js";
 import { RowlockError } from "./errors.js";
+import { requireName } from "./unknown-options.js";
 
 /** The tasks of a queue that a hold covers: those of a fair key, those without one, those of a kind, or all. */
 export type HoldTarget = { fairKey: string } | { noFairKey: true } | { kind: string } | { wholeQueue: true };
@@ -51,10 +52,4 @@ export function holdOf(hold: ApiHold): Hold {
   if (typeof fair_key === "string") target = fair_key ? { fairKey: fair_key } : { noFairKey: true };
   else if (typeof kind === "string") target = { kind };
   return { ...(fromApi(hold) as unknown as Hold), target };
-}
-
-/** Returns a value that must be a string that is not empty. */
-export function requireName(what: string, value: unknown): string {
-  if (typeof value === "string" && value !== "") return value;
-  throw new RowlockError("invalid", `${what} must be a string that is not empty, not ${inspect(value)}`);
 }

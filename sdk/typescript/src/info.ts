@@ -1,12 +1,4 @@
-import { fromApi } from "./api.js";
-import { type Codec, payloadSubject, resultSubject } from "./codec.js";
-import { RowlockError } from "./errors.js";
-import { isReference } from "./keyring.js";
-import { isUnfetched } from "./unfetched.js";
-import { readHints, splitLabels } from "./values/hints.js";
-import { droppedError, isDropped } from "./values/json.js";
-import { failOnRead, failOnReadOrCopy } from "./values/omitted.js";
-import { decodePayload } from "./values/payload.js";
+// What a client reads about a task. api-task.ts decodes it from the API's form.
 
 /** A task's state. */
 export type State = "scheduled" | "blocked" | "pending" | "running" | "completed" | "cancelled" | "dead_letter";
@@ -135,13 +127,6 @@ export interface TaskInfo<Result = unknown> {
   failure?: Failure;
 }
 
-/** Returns the error with which a task has ended. A task can give up while it retries a step. */
-export function lastError(task: TaskInfo): TaskError | undefined {
-  const ofTask = task.errors.at(-1);
-  const ofStep = task.reason === "expired" ? task.stepErrors?.at(-1) : undefined;
-  return ofStep && (!ofTask || ofStep.at > ofTask.at) ? ofStep : ofTask;
-}
-
 /** The dead letter for which a failure handler runs. */
 export interface Failure {
   taskId: string;
@@ -153,105 +138,4 @@ export interface Failure {
   error?: string;
   /** In a `TaskInfo`: the handler's queue, while that has no room for the task. */
   waitingForQueue?: string;
-}
-
-/** The fields of the API's task that need decoding. */
-export interface ApiTask {
-  id: string;
-  kind: string;
-  state?: State;
-  payload?: string;
-  result?: string;
-  labels?: Record<string, string>;
-  journal?: unknown;
-  redacted?: boolean;
-  failure?: { kind?: string } | null;
-}
-
-/** Returns the kind for which a task's payload is encoded. The task of a failure handler has the payload of the dead letter. */
-export function payloadKind(t: Pick<ApiTask, "kind" | "failure">): string {
-  return t.failure ? (t.failure.kind ?? "") : t.kind;
-}
-
-/**
- * Converts the API's task. Data that the codec cannot decode is returned as bytes, unless it failed to fetch the value. `omitted` is set
- * if the request omits values.
- */
-export async function taskInfo(codec: Codec, t: ApiTask, omitted = false): Promise<TaskInfo> {
-  const { payload, result, journal: _, ...rest } = t;
-  const { labels, hints } = splitLabels(t.labels);
-  const info = { kind: "", errors: [], ...fromApi(rest), labels } as unknown as TaskInfo;
-  if (omitted) info.valuesOmitted = true;
-  if (omitted || t.redacted) {
-    const error = (): Error => (t.redacted ? redactedError(t) : omittedError(t));
-    if (info.payloadBytes > 0) failOnRead(info, "payload", error);
-    if (info.state === "completed") failOnRead(info, "result", error);
-    return info;
-  }
-  if (payload) {
-    const { value, error, unfetched } = await read(codec, payloadSubject(payloadKind(t)), payload, hints);
-    if (unfetched) failOnReadOrCopy(info, "payload", error);
-    else info.payload = value;
-  }
-  if (result) {
-    const { value, bytes, error, unfetched } = await read(codec, resultSubject(t.id), result);
-    if (unfetched) failOnReadOrCopy(info, "result", error);
-    else if (isDropped(bytes)) {
-      info.resultDropped = true;
-      failOnRead(info, "result", () => droppedError(`task ${t.id}`));
-    } else {
-      info.result = value;
-      rawResults.set(info, bytes);
-    }
-  }
-  return info;
-}
-
-function omittedError({ id }: ApiTask): RowlockError {
-  return new RowlockError(
-    "state",
-    `this snapshot omits the payload and result of task ${id}: read them with client.get`,
-  );
-}
-
-function redactedError({ id }: ApiTask): RowlockError {
-  return new RowlockError(
-    "denied",
-    `reading the payload or result of task ${id} requires the reader role on its queue`,
-  );
-}
-
-/** Returns the result of the API's task in base64, or throws if the token may not read it. */
-export function storedResult(t: ApiTask): string | undefined {
-  if (t.redacted) throw redactedError(t);
-  return t.result;
-}
-
-/** Decodes only the result of the API's task, which costs a fraction of `taskInfo`. */
-export async function resultOf(codec: Codec, t: ApiTask): Promise<{ value?: unknown; bytes?: Uint8Array }> {
-  const stored = storedResult(t);
-  if (!stored) return {};
-  const result = await read(codec, resultSubject(t.id), stored);
-  // `taskInfo` keeps a reference if the client lacks its codec or key, but a reader of the result must get the error.
-  if (result.unfetched || (result.error && isReference(result.bytes))) throw result.error;
-  if (isDropped(result.bytes)) throw droppedError(`task ${t.id}`);
-  return result;
-}
-
-/** The results of tasks before they were parsed, for schemas that expect bytes. */
-export const rawResults: WeakMap<TaskInfo, Uint8Array> = new WeakMap();
-
-async function read(
-  codec: Codec,
-  subject: string,
-  base64: string,
-  hints = "",
-): Promise<{ value: unknown; bytes: Uint8Array; error?: unknown; unfetched?: boolean }> {
-  const data = new Uint8Array(Buffer.from(base64, "base64"));
-  try {
-    const bytes = await codec.decode(subject, data);
-    return { value: decodePayload({ bytes, hints: hints ? await readHints(codec, hints) : undefined }), bytes };
-  } catch (error) {
-    return { value: data, bytes: data, error, unfetched: isUnfetched(data, error) };
-  }
 }

@@ -3,11 +3,12 @@ import { randomUUID } from "node:crypto";
 import { inspect } from "node:util";
 import { fromApi, part, requiredPart } from "./api.js";
 import type { ApiClient } from "./api-client.js";
+import { type ApiTask, taskInfo } from "./api-task.js";
 import type { CallOptions } from "./call.js";
 import { performance } from "./clock.js";
 import { type Duration, milliseconds, seconds, sleep } from "./duration.js";
 import { type ApiError, RowlockError } from "./errors.js";
-import { type ApiTask, type State, type TaskInfo, taskInfo } from "./info.js";
+import type { State, TaskInfo } from "./info.js";
 import { CALL_OPTIONS, checkRequest, optionCheck, strictCheck } from "./unknown-options.js";
 
 /** The change that a bulk operation applies to each task. */
@@ -135,7 +136,7 @@ export class Operations {
     return {
       ...fromApi(numbers),
       states: Object.fromEntries(states.map(({ state, tasks }) => [state, Number(tasks)])),
-      examples: await Promise.all(examples.map((t) => taskInfo(this.client.codec, t, true))),
+      examples: await Promise.all(examples.map((t) => taskInfo(this.client.codec, t, { omitsValues: true }))),
     } as OperationCount;
   }
 

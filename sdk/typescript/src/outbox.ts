@@ -1,4 +1,4 @@
-import { type EnqueueMiddleware, encodeTask } from "./encode.js";
+import { type EnqueueMiddleware, encodeTask } from "./enqueue/encode.js";
 import { RowlockError } from "./errors.js";
 import { emptyKeyring } from "./keyring.js";
 import type { NewTask } from "./task.js";

@@ -5,9 +5,17 @@ import type { CallOptions } from "./call.js";
 import { type Duration, seconds } from "./duration.js";
 import { RowlockError } from "./errors.js";
 import { type ApiVersioned, CONDITIONAL_OPTIONS, type ConditionalOptions, conditionOf, versionOf } from "./etag.js";
-import { type ApiHold, apiTarget, type Hold, type HoldOptions, type HoldTarget, holdOf, requireName } from "./holds.js";
+import { type ApiHold, apiTarget, type Hold, type HoldOptions, type HoldTarget, holdOf } from "./holds.js";
 import { apiBackoff, type Backoff } from "./options.js";
-import { CALL_OPTIONS, callOptions, checkNone, checkRequest, optionCheck, strictCheck } from "./unknown-options.js";
+import {
+  CALL_OPTIONS,
+  callOptions,
+  checkNone,
+  checkRequest,
+  optionCheck,
+  requireName,
+  strictCheck,
+} from "./unknown-options.js";
 
 /** A rate of `tasks` every `per`, with bursts of up to `burst`. */
 export interface Rate {

@@ -1,6 +1,6 @@
 // An update changes the server's own message, so that fields that this SDK does not know survive.
 import type { NewBatch } from "./batches.js";
-import { encodeTask } from "./encode.js";
+import { encodeTask } from "./enqueue/encode.js";
 import { RowlockError } from "./errors.js";
 import { apiOptions, checkTaskOptions, mergeOptions, type TaskOptions } from "./options.js";
 import {

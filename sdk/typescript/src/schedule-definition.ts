@@ -1,7 +1,7 @@
 // The definition of a schedule in the API's form, and how options and tasks become one.
 import { checkScheduledBatch, encodeBatch, type NewBatch } from "./batches.js";
 import { type Duration, seconds } from "./duration.js";
-import { type Encoding, encodeTask } from "./encode.js";
+import { type Encoding, encodeTask } from "./enqueue/encode.js";
 import { RowlockError } from "./errors.js";
 import { type ApiVersioned, CONDITIONAL_OPTIONS, type ConditionalOptions } from "./etag.js";
 import { timestamp } from "./options.js";

@@ -1,7 +1,7 @@
 // The ways in which a caller names a task: by its ID, its receipt or its unique key.
 
-import type { Receipt } from "./errors.js";
-import { RowlockError } from "./errors.js";
+import { type Receipt, RowlockError } from "./errors.js";
+import { optionCheck, requireName } from "./unknown-options.js";
 
 /** A task's ID, or the receipt that `enqueue` returned. */
 export type TaskRef<Result = unknown> = string | Receipt<Result>;
@@ -11,6 +11,22 @@ export interface TaskKey {
   /** Default: `default`. */
   queue?: string | undefined;
   unique: string;
+}
+
+/** The fields of a request that name a task by its unique key. */
+export interface KeyFields {
+  queue: string;
+  unique_key: string;
+}
+
+/** Throws for a key with an unknown property. */
+export const checkKey = optionCheck<TaskKey>("a task's key", { queue: true, unique: true });
+
+/** Converts a key to the API's form. */
+export function keyFields(key: TaskKey): KeyFields {
+  checkKey(key);
+  const { queue = "default", unique } = key;
+  return { queue: requireName("queue", queue), unique_key: requireName("unique", unique) };
 }
 
 /** Returns the ID in a task reference. */

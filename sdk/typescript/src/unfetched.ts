@@ -1,6 +1,6 @@
 import { RowlockError } from "./errors.js";
 import { isReference } from "./keyring.js";
-import { retryDelayOf } from "./worker/outcome.js";
+import { retryDelayOf } from "./worker/causes.js";
 
 /**
  * Reports whether an error of `Codec.decode` means that the codec failed to fetch a value, so that its stored bytes must not be

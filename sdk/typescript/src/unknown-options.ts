@@ -1,4 +1,5 @@
 // Types prevent unknown options, but JavaScript programs have none. A call that ignored an option would do something else than was asked.
+import { inspect } from "node:util";
 import type { CallOptions } from "./call.js";
 import { RowlockError } from "./errors.js";
 
@@ -82,4 +83,10 @@ export function checkNone(call: string, [options]: readonly unknown[]): void {
 /** Returns the part of some options that concerns the request. */
 export function callOptions({ signal, requestId }: CallOptions): CallOptions {
   return { signal, requestId };
+}
+
+/** Returns a value that must be a string that is not empty. */
+export function requireName(what: string, value: unknown): string {
+  if (typeof value === "string" && value !== "") return value;
+  throw new RowlockError("invalid", `${what} must be a string that is not empty, not ${inspect(value)}`);
 }

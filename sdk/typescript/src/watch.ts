@@ -3,8 +3,8 @@ import { clearTimeout, performance, setTimeout } from "./clock.js";
 import { sleep } from "./duration.js";
 import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import type { State } from "./info.js";
-import type { Caller } from "./link.js";
 import { onAbort } from "./signals.js";
+import type { Caller } from "./transport/caller.js";
 import { canonical } from "./validation.js";
 
 /** Something that happened to a task. */

@@ -1,9 +1,10 @@
 import { fromApi, part, query, requiredPart } from "./api.js";
 import type { ApiClient } from "./api-client.js";
+import { type ApiTask, taskInfo } from "./api-task.js";
 import type { CallOptions } from "./call.js";
-import { type Encoding, encodeTask } from "./encode.js";
-import { type ApiTask, type TaskInfo, taskInfo } from "./info.js";
-import { withLease } from "./lease.js";
+import { type Encoding, encodeTask } from "./enqueue/encode.js";
+import { withLease } from "./enqueue/follow-ups.js";
+import type { TaskInfo } from "./info.js";
 import type { NewTask } from "./task.js";
 import { callOptions, checkNone, checkRequest, severalTasksCheck } from "./unknown-options.js";
 
@@ -71,7 +72,7 @@ export class Workflows {
       "GET",
       `/workflows/${part(id)}${query({ with_tasks: true })}`,
     );
-    return Promise.all(tasks.map((t) => taskInfo(this.client.codec, t, true)));
+    return Promise.all(tasks.map((t) => taskInfo(this.client.codec, t, { omitsValues: true })));
   }
 
   /** Iterates over all workflows, newest first. */

@@ -96,16 +96,19 @@ describe("a call", { timeout: 60_000 }, () => {
    */
   async function timeToLeave(t: TestContext, isFrozen: boolean, wait: number): Promise<number | undefined> {
     const internal = (name: string) => import(new URL(`../dist/esm/${name}.js`, import.meta.url).href);
-    const [{ Link }, { Member }, clock] = await Promise.all(["link", "member", "clock"].map(internal));
+    const [{ Link }, { Member }, clock] = await Promise.all(
+      ["transport/link", "transport/member", "clock"].map(internal),
+    );
     let [now, readings, unanswered] = [0, 0, 0];
     let held: ServerResponse | undefined;
     t.mock.method(clock.performance, "now", () => now + readings++ / 1e6); // the client orders events by their times
     const { send } = Member.prototype;
-    t.mock.method(Member.prototype, "send", async function (this: unknown, request: unknown, isProbe: boolean) {
+    t.mock.method(Member.prototype, "send", async function (this: unknown, request: { isProbe?: boolean }) {
+      const { isProbe } = request;
       const answerable = Number(!!isProbe && !isFrozen);
       unanswered += answerable;
       try {
-        return await send.call(this, request, isProbe);
+        return await send.call(this, request);
       } finally {
         unanswered -= answerable;
         if (!isProbe) held = undefined;
@@ -155,7 +158,7 @@ describe("a call", { timeout: 60_000 }, () => {
   ] as const) {
     it(`takes a server that answered a probe after ${took} ms for ${verdict}`, async (t) => {
       const internal = (name: string) => import(new URL(`../dist/esm/${name}.js`, import.meta.url).href);
-      const [{ Member }, clock] = await Promise.all(["member", "clock"].map(internal));
+      const [{ Member }, clock] = await Promise.all(["transport/member", "clock"].map(internal));
       let now = 0;
       t.mock.method(clock.performance, "now", () => now);
       const member = new Member((await serve(() => {})).url);
@@ -175,10 +178,10 @@ describe("a call", { timeout: 60_000 }, () => {
           answered();
         };
         member.heard();
-        send({ ...request, urgent: true }).catch(() => {});
+        send({ ...request, isUrgent: true }).catch(() => {});
         ticker = setInterval(() => (now += 200), 100); // it alternates with the member's checks
       });
-      const failure = await send({ ...request, urgent: true, timeout: 2_000 }).catch((e: Error) => e);
+      const failure = await send({ ...request, isUrgent: true, timeout: 2_000 }).catch((e: Error) => e);
       assert.match(failure.cause.message, leaves ? /health checks/ : /timed out/);
     });
   }
@@ -263,7 +266,7 @@ describe("a call", { timeout: 60_000 }, () => {
 
 describe("the proxy variables", () => {
   it("select a proxy by scheme, except for loopback and NO_PROXY", async () => {
-    const { proxyFor } = await import(new URL("../dist/esm/proxy.js", import.meta.url).href); // not exported
+    const { proxyFor } = await import(new URL("../dist/esm/transport/proxy.js", import.meta.url).href); // not exported
     const warnings: string[] = [];
     const proxy = (url: string, env: object) => proxyFor(new URL(url), env, (m: string) => warnings.push(m));
     const env = { HTTP_PROXY: "plain:3128", https_proxy: "http://ada:p%40ss@secure" };

@@ -4,7 +4,7 @@
 import { clearTimeout, setTimeout } from "../clock.js";
 import { checkNone } from "../unknown-options.js";
 import { contentOf } from "../values/json.js";
-import { Permanent } from "../worker/outcome.js";
+import { Permanent } from "../worker/errors.js";
 import type { Flow } from "./flow.js";
 import { parseTime } from "./order.js";
 import { entriesOf, retrySleep } from "./retries.js";

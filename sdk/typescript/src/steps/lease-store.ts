@@ -9,13 +9,13 @@
 
 import { part, query } from "../api.js";
 import { entrySubject, valueSubject } from "../codec.js";
-import { type Encoding, encodeTask } from "../encode.js";
+import { type Encoding, encodeTask } from "../enqueue/encode.js";
 import { isOverload, RowlockError } from "../errors.js";
 import type { NewTask } from "../task.js";
 import { hasKeys } from "../values/secrecy.js";
 import { checkSize } from "../values/size.js";
+import type { StopCause } from "../worker/errors.js";
 import { decodeStored, type LeasedTask } from "../worker/leased-task.js";
-import type { StopCause } from "../worker/outcome.js";
 import type { JournalCache } from "./cache.js";
 import { type Entry, type JournalStore, MAX_DETAIL, type Page, type Terms, type Write, type Written } from "./store.js";
 import { type Holder, type JournalWriter, leaseLost, pause } from "./writer.js";
@@ -117,8 +117,8 @@ export class LeaseStore implements JournalStore {
     if (!value) return new Uint8Array();
 
     const { encoding, refusePlain } = this.access;
-    const description = `the value of ${entry.kind} "${entry.name}"`;
-    return decodeStored(encoding.codec, valueSubject(entry), value, description, refusePlain);
+    const what = `the value of ${entry.kind} "${entry.name}"`;
+    return decodeStored({ codec: encoding.codec, refusePlain }, { subject: valueSubject(entry), base64: value, what });
   }
 
   encodeChild(task: NewTask): Promise<object> {

@@ -1,7 +1,7 @@
 // The answer of `patched` is recorded as a step whose name ends in PATCH_SUFFIX. All SDKs use this form. Such a marker is not work: it can
 // be written in the middle of a replay, so it confirms no failure, sends no held save, and has no place in the order of results.
 import { decodeRecorded } from "../values/recorded.js";
-import { Permanent } from "../worker/outcome.js";
+import { Permanent } from "../worker/errors.js";
 import type { Flow } from "./flow.js";
 import { MAX_NAME } from "./journal.js";
 import { PATCH_SUFFIX } from "./store.js";

@@ -1,5 +1,6 @@
 import { RowlockError } from "../errors.js";
-import { currentTask, type RunningTask, surroundingsOf } from "../worker/running.js";
+import { currentTask, type RunningTask } from "../worker/running.js";
+import { surroundingsOf } from "../worker/surroundings.js";
 import { Branches, type StepZone, zone } from "./branches.js";
 import { Suspended } from "./errors.js";
 import { Flow, type FlowOwner } from "./flow.js";

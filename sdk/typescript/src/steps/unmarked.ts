@@ -1,10 +1,12 @@
 // Replays the failures that 0.11.0 and earlier stored without the mark `run`. Their detail describes the whole error. The handler that
 // wrote one saw it at once, so later entries may depend on it even if a retry has reopened it.
 import { decodeRecorded } from "../values/recorded.js";
-import { chainOf, OUTCOME } from "../worker/outcome.js";
+import { chainOf } from "../worker/causes.js";
+import { OUTCOME } from "../worker/errors.js";
 import { CLASSES } from "./errors.js";
-import type { Flow } from "./flow.js";
-import { parseTime } from "./order.js";
+import type { Journal } from "./journal.js";
+import { type Order, parseTime } from "./order.js";
+import type { Replay } from "./replay.js";
 import type { Entry } from "./store.js";
 
 /** The parts of the stored detail that a `StepFailed` needs. */
@@ -44,6 +46,15 @@ function errorOf(detail: Detail): unknown {
   });
 }
 
+/** The flow, as its reopened failures see it. `Flow` documents the members. */
+interface ReplayingFlow {
+  readonly order: Order;
+  readonly replay: Replay;
+  readonly journal: Journal;
+  park(queue: (go: () => void) => unknown): Promise<void>;
+  admit(): Promise<unknown> | undefined;
+}
+
 /** The call of a step that is held until it is known whether later entries depend on its failure. */
 interface HeldCall {
   readonly failure: Entry;
@@ -59,7 +70,7 @@ interface HeldCall {
 export class ReopenedFailures {
   #held: HeldCall[] = [];
 
-  constructor(private readonly flow: Flow) {}
+  constructor(private readonly flow: ReplayingFlow) {}
 
   /** Whether a call is held. */
   get isHolding(): boolean {

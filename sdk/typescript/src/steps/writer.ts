@@ -1,9 +1,10 @@
 import { part } from "../api.js";
+import { type ApiTask, storedResult } from "../api-task.js";
 import { setImmediate } from "../clock.js";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
-import { type ApiTask, storedResult } from "../info.js";
-import { backoff, type Caller } from "../link.js";
+import type { Caller } from "../transport/caller.js";
+import { backoff } from "../transport/retries.js";
 import type { Page, Written } from "./store.js";
 
 /** A lease, as its journal's requests see it. */

@@ -1,4 +1,4 @@
-import { traceOf } from "../worker/outcome.js";
+import { traceOf } from "../worker/causes.js";
 import type { RunningTask } from "../worker/running.js";
 
 const MAX_SHOWN = 10;

@@ -1,6 +1,6 @@
 import { enforce, validate } from "../validation.js";
 import { truncate } from "../values/text.js";
-import { MAX_HOLD_REASON } from "../worker/outcome.js";
+import { MAX_HOLD_REASON } from "../worker/errors.js";
 import { getOrAdd, type Stored } from "./records.js";
 import { unsupported, validateQueue } from "./requests.js";
 

@@ -1,7 +1,8 @@
 // Keeps an application's client away from its usual servers. The parts of a client all hold its link, so the link's members are replaced.
 import type { Client } from "../client.js";
 import { RowlockError } from "../errors.js";
-import { type Caller, Link } from "../link.js";
+import type { Caller } from "../transport/caller.js";
+import { Link } from "../transport/link.js";
 
 type Route = Omit<Caller, "patience" | "logger">;
 

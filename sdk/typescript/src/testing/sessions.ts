@@ -1,9 +1,9 @@
 import { sleep } from "../duration.js";
 import { errorOf } from "../errors.js";
-import type { Settled } from "../worker/attempt.js";
 import type { ApiOutcome } from "../worker/exchange.js";
 import type { HeartbeatListener, SessionHeartbeats } from "../worker/heartbeats.js";
 import type { LeasedTask } from "../worker/leased-task.js";
+import type { Outcome } from "../worker/outcome.js";
 import type { Stored } from "./records.js";
 
 /** A task that has started. The controller is aborted if it is cancelled. */
@@ -16,7 +16,7 @@ export interface Started {
 export interface SessionHost {
   next(accepts: (t: Stored) => boolean): Stored | undefined;
   lease(t: Stored): Started;
-  settle(t: Stored, outcome: Settled): void;
+  settle(t: Stored, outcome: Outcome): void;
 }
 
 export interface ApiWorker {
@@ -84,7 +84,7 @@ export class Sessions {
     const { leases } = Object.assign(this.#session(id), { listener });
     return {
       post(m) {
-        if (!("progress" in m)) return;
+        if (m.type !== "progress") return;
         const { token, percent, message } = m.progress;
         Object.assign(leases.get(token) ?? {}, { progress: { percent, message } });
       },
@@ -131,7 +131,7 @@ function isServed(queue: string, pattern: string): boolean {
   return new RegExp(`^${pattern.split("*").map(RegExp.escape).join(".*")}$`).test(queue);
 }
 
-function settledOf({ completed, failed, snoozed_seconds, hold_key, suspended }: ApiOutcome): Settled {
+function settledOf({ completed, failed, snoozed_seconds, hold_key, suspended }: ApiOutcome): Outcome {
   if (completed !== undefined) return { kind: "completed", result: undefined, bytes: Buffer.from(completed, "base64") };
   if (snoozed_seconds !== undefined)
     return { kind: "snoozed", delay: snoozed_seconds * 1000, ...(hold_key && { keyHold: hold_key }) };

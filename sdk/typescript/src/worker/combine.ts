@@ -2,10 +2,13 @@ import { type Duration, milliseconds } from "../duration.js";
 import { isError, RowlockError } from "../errors.js";
 import { currentStep } from "../steps/scope.js";
 import { optionCheck } from "../unknown-options.js";
+import { traceOf } from "./causes.js";
 import { Combiner, type Lane } from "./combiner.js";
 import { classOf } from "./disclosure.js";
-import { disclosing, failed, RetryAfter, traceOf } from "./outcome.js";
-import { currentTask, type RunningTask, type Surroundings, surroundingsOf } from "./running.js";
+import { disclosing, RetryAfter } from "./errors.js";
+import { outcomeOf } from "./outcome.js";
+import { currentTask, type RunningTask } from "./running.js";
+import { type Surroundings, surroundingsOf } from "./surroundings.js";
 
 /** The options of `combine`. */
 export interface CombineOptions<Item> {
@@ -141,7 +144,7 @@ async function resultsOf<Item>(
  * log gets it.
  */
 function sharedError(error: unknown, members: number, warn: Surroundings["warn"]): unknown {
-  const outcome = failed(error);
+  const outcome = outcomeOf(error);
   if (outcome.kind !== "failed") return error;
   const message = `a call shared by ${members} items failed: ${classOf(error)}`;
   const what = `a combined call of ${members} items failed`;

@@ -1,12 +1,10 @@
 // Gathers the callers of a combined function into groups. `sdk/conformance/combine.json` tests the rule in all SDKs.
 import { AsyncResource } from "node:async_hooks";
-import { clearTimeout, performance, setTimeout } from "../clock.js";
+import { clearTimeout, LONGEST_TIMER, performance, setTimeout } from "../clock.js";
 import { onAbort } from "../signals.js";
 
 /** Only callers in the same lane share a call, so that a bad item cannot use up the attempts of others. */
 export type Lane = "first" | "retry" | "last" | "alone";
-
-const LONGEST_TIMER = 2 ** 31 - 1;
 
 /** The context in which the SDK was loaded. A call in a member's context would inherit its task, trace and transaction. */
 const neutral = new AsyncResource("rowlock.combine");

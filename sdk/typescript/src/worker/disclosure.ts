@@ -1,8 +1,9 @@
 // Stored errors are not encrypted, and any error can quote a payload. A worker with payload keys therefore stores and logs only the class
 // of an error, unless the error or one of its causes names a text to disclose. All SDKs follow this rule.
 import { RowlockError } from "../errors.js";
+import { chainOf } from "./causes.js";
 import { errorTypeOf } from "./error-type.js";
-import { chainOf, DISCLOSED } from "./outcome.js";
+import { DISCLOSED } from "./errors.js";
 
 /** The reasons of the SDK's own errors that end a task, and cannot quote a value. */
 const HARMLESS = new Set<string | undefined>(["altered", "plain", "journal_full"]);

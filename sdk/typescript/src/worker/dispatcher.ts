@@ -1,11 +1,10 @@
-import { clearTimeout, performance, setImmediate, setTimeout } from "../clock.js";
-import type { Settled } from "./attempt.js";
+import { clearTimeout, LONGEST_TIMER, performance, setImmediate, setTimeout } from "../clock.js";
 import type { Settings } from "./config.js";
-import type { Lease } from "./lease.js";
+import { type StopCause, Stopped } from "./errors.js";
+import type { Lease, LeaseSession } from "./lease.js";
 import { type LeaseBoard, STARTED } from "./lease-board.js";
-import { failed, type StopCause, Stopped } from "./outcome.js";
+import { afterTimeout, type Failure, failureOf, type Outcome, RELEASED } from "./outcome.js";
 import { Pace } from "./pace.js";
-import type { Session } from "./session.js";
 
 // This file decides when a worker's leased tasks start and stop. A `Session` asks `room` how many tasks to
 // lease, and the leases arrive in `accept`. The dispatcher has its owner run each handler, and passes the
@@ -27,11 +26,13 @@ import type { Session } from "./session.js";
 /** The worker, as its dispatcher sees it. */
 export interface DispatcherOwner {
   /** Runs an attempt. It never rejects. */
-  execute(lease: Lease): Promise<Settled>;
+  execute(lease: Lease): Promise<Outcome>;
   /** A slot has become free. */
   freed(): void;
-  /** A handler has become stuck or, if `isStuck` is false, a stuck handler has returned. */
-  stuck(lease: Lease, isStuck: boolean): void;
+  /** A handler has become stuck. */
+  stuck(lease: Lease): void;
+  /** A stuck handler has returned. */
+  unstuck(lease: Lease): void;
   warn(message: string): void;
 }
 
@@ -63,11 +64,6 @@ const HELD_PER_CAPACITY = 3;
 
 /** Stays below the 4,096 leases that the server allows a session. */
 const MAX_HELD = 4_000;
-
-/** Node.js stores a delay in 32 signed bits, and fires a longer timer at once. */
-const LONGEST_TIMER = 2 ** 31 - 1;
-
-const RELEASED: Settled = { kind: "released" };
 
 /**
  * Decides when leased tasks start, and enforces concurrency and timeouts.
@@ -121,7 +117,7 @@ export class Dispatcher {
    * Returns how many more tasks to lease, which is 0 or less if there is no room. `isPoll` says that the
    * request is a long poll, which waits at the server until a task is pending.
    */
-  room(session: Session, isPoll: boolean): number {
+  room(session: LeaseSession, isPoll: boolean): number {
     if (this.#closed) return 0;
 
     const { concurrency } = this.settings;
@@ -183,7 +179,7 @@ export class Dispatcher {
   }
 
   /** Frees a lease's slot and reports an outcome, whether or not its handler has returned. */
-  abandon(lease: Lease, outcome: Settled): void {
+  abandon(lease: Lease, outcome: Outcome): void {
     clearTimeout(this.running.get(lease));
     const hadSlot = this.running.delete(lease);
     if (hadSlot) this.#pace.finish(lease, performance.now());
@@ -350,7 +346,7 @@ export class Dispatcher {
    * Handles the end of a handler, and starts the next tasks. An abandoned lease already has an outcome, so
    * `outcome` is dropped in that case. `confirmed` is as in `#run`.
    */
-  #returned(lease: Lease, outcome: Settled, confirmed = false): void {
+  #returned(lease: Lease, outcome: Outcome, confirmed = false): void {
     // The handler may have blocked the event loop, and kept the review timer from firing.
     if (performance.now() >= this.#reviewAt) this.#returnOverdue();
 
@@ -359,7 +355,7 @@ export class Dispatcher {
       this.abandon(lease, outcome);
     } else if (this.stuck.has(lease)) {
       this.stuck.delete(lease);
-      this.owner.stuck(lease, false);
+      this.owner.unstuck(lease);
     }
     if (lease.keyHold) this.#releaseKey(lease.given);
 
@@ -407,16 +403,13 @@ export class Dispatcher {
     this.abandon(lease, timedOut(lease, "the handler has not returned"));
     if (lease.ran) {
       this.stuck.add(lease);
-      this.owner.stuck(lease, true);
+      this.owner.stuck(lease);
     }
     this.#dispatch();
   }
 }
 
 /** Returns the failure of an attempt that timed out. `detail` says how far its handler got. */
-function timedOut(lease: Lease, detail: string): Settled {
-  return {
-    ...failed(new Stopped("timeout")),
-    message: `timed out after ${lease.timeout / 1000} s: ${detail}`,
-  } as Settled;
+function timedOut(lease: Lease, detail: string): Failure {
+  return { ...failureOf(new Stopped("timeout")), message: afterTimeout(lease.timeout, detail) };
 }

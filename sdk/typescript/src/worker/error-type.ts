@@ -2,7 +2,8 @@
 import { isError } from "../errors.js";
 import { CLASSES, StepFailed } from "../steps/errors.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
-import { chainOf, type Failure, isWrapper } from "./outcome.js";
+import { chainOf, isWrapper } from "./causes.js";
+import type { Failure } from "./outcome.js";
 
 const SUFFIX = / \[error type: ([^\s[\]]{1,256})\]$/;
 

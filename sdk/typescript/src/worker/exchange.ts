@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
-import type { Caller } from "../link.js";
+import type { Caller } from "../transport/caller.js";
 import type { LeasedTask } from "./leased-task.js";
 import type { Suspension } from "./outcome.js";
 

@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { messageOf, RowlockError } from "../errors.js";
+import { Status } from "../transport/status.js";
 
 /** Without a host, it stands for all interfaces. */
 export interface ListenAddress {
@@ -24,15 +25,17 @@ export function healthAddress(addr: string): ListenAddress {
 }
 
 /** Serves the probes, and returns a function that frees the port. */
-export async function serveHealth(address: ListenAddress, live: Check, ready: Check): Promise<() => void> {
+export async function serveHealth(
+  address: ListenAddress,
+  { live, ready }: Record<"live" | "ready", Check>,
+): Promise<() => void> {
   const checks = new Map([
     ["/healthz", live],
     ["/readyz", ready],
   ]);
   const server = createServer(({ url = "" }, response) => {
     const check = checks.get(url.replace(/\?.*/, ""));
-    const problem = check?.();
-    const [status, text] = !check ? [404, "not found"] : problem ? [503, problem] : [200, "ok"];
+    const { status, text } = answer(check);
     response.writeHead(status, { "Content-Type": "text/plain" }).end(`${text}\n`);
   });
   await once(server.listen(address), "listening").catch((cause) => {
@@ -43,4 +46,11 @@ export async function serveHealth(address: ListenAddress, live: Check, ready: Ch
     server.close();
     server.closeAllConnections();
   };
+}
+
+function answer(check: Check | undefined): { status: number; text: string } {
+  if (!check) return { status: Status.NOT_FOUND, text: "not found" };
+
+  const problem = check();
+  return problem ? { status: Status.SERVICE_UNAVAILABLE, text: problem } : { status: Status.OK, text: "ok" };
 }

@@ -1,14 +1,15 @@
 // Decodes a task that the server has leased into the task that its handler sees.
 
-import { fromApi } from "../api.js";
+import { fromApi, toMilliseconds } from "../api.js";
+import { payloadKind } from "../api-task.js";
 import { type Codec, payloadSubject, resultSubject } from "../codec.js";
 import { messageOf, RowlockError } from "../errors.js";
-import { payloadKind } from "../info.js";
 import type { Terms } from "../steps/store.js";
 import { readHints, splitLabels } from "../values/hints.js";
 import { contentOf, isDropped } from "../values/json.js";
-import { retryDelayOf } from "./outcome.js";
-import { connect, type Parent, type RunningTask, type Surroundings, type TaskData } from "./running.js";
+import { retryDelayOf } from "./causes.js";
+import type { Parent, RunningTask } from "./running.js";
+import { connect, type Surroundings, type TaskData } from "./surroundings.js";
 
 /** A leased task in the API's form. The server may omit empty fields. */
 export interface LeasedTask extends Terms {
@@ -30,72 +31,80 @@ export interface LeasedTask extends Terms {
   /** The task has been leased before. */
   redelivered?: boolean;
   related?: {
-    parents?: { task_id: string; result?: string; result_json?: unknown; result_omitted?: boolean }[];
+    parents?: ApiParent[];
     failure?: { kind?: string } | null;
   } | null;
 }
 
-/** Decodes a leased task for its handler. `fetchResult` reads a result that the lease omits, in base64. */
+/** A dependency in a lease. */
+interface ApiParent {
+  task_id: string;
+  result?: string;
+  result_json?: unknown;
+  result_omitted?: boolean;
+}
+
+/** How stored values are opened. */
+export interface Decoder {
+  readonly codec: Codec;
+  /** Rejects data that the codec has not encoded. */
+  readonly refusePlain?: boolean | undefined;
+}
+
+/** How a leased task is opened. */
+export interface TaskDecoder extends Decoder {
+  /** The task goes to a declared failure handler. Only that may open the payload of another kind. */
+  readonly handlesFailures?: boolean | undefined;
+  /** Reads the result of a dependency that the lease omits, in base64. */
+  fetchResult(id: string): Promise<string | undefined>;
+}
+
+/** A value as the server has it. */
+interface Stored {
+  subject: string;
+  base64: string;
+  /** Names it in errors. */
+  what: string;
+}
+
+type Writable<T> = { -readonly [K in keyof T]: T[K] };
+
+/** Decodes a leased task for its handler. */
 export async function runningTask(
-  codec: Codec,
   given: LeasedTask,
   surroundings: Surroundings,
-  fetchResult: (id: string) => Promise<string | undefined>,
-  handlesFailures = false,
+  decoder: TaskDecoder,
 ): Promise<RunningTask> {
-  // Only a declared failure handler may open another kind's ciphertext.
-  const kind = handlesFailures ? payloadKind({ kind: given.kind, ...given.related }) : given.kind;
-  const { refusePlain = false } = surroundings;
   const { labels, hints } = splitLabels(given.labels);
-  const parents: Parent[] = [];
-  const data: { -readonly [K in keyof TaskData]: TaskData[K] } = {
+  const data: Writable<TaskData> = {
     id: given.id,
     queue: given.queue,
     kind: given.kind,
-    bytes: given.payload
-      ? await decodeStored(codec, payloadSubject(kind), given.payload, "the payload", refusePlain)
-      : new Uint8Array(),
+    bytes: given.payload ? await decodeStored(decoder, storedPayload(given, decoder)) : new Uint8Array(),
     token: given.token,
     attempt: given.attempt ?? 0,
     maxAttempts: given.max_attempts ?? 0,
     priority: given.priority ?? 0,
-    timeout: Math.round((given.timeout_seconds ?? 0) * 1e6) / 1e3,
+    timeout: toMilliseconds(given.timeout_seconds ?? 0),
     enqueuedAt: new Date(given.enqueued_at),
     labels,
     workerDeaths: given.worker_deaths ?? 0,
-    parents,
+    parents: [],
   };
   if (given.trace_context) data.traceContext = given.trace_context;
   if (given.fair_key) data.fairKey = given.fair_key;
   if (given.related) {
-    const { parents: list = [], ...origin } = given.related;
+    const { parents = [], ...origin } = given.related;
     Object.assign(data, fromApi(origin));
-    // result_json is ignored because it rounds large integers.
-    for (const { result: leased, result_json: _, ...p } of list) {
-      const result = p.result_omitted ? await fetchResult(p.task_id).catch(unlessUnreadable) : leased;
-      const what = `the result of its dependency ${p.task_id}`;
-      const parent = { ...fromApi(p), resultOmitted: p.result_omitted === true && !result } as Parent;
-      const bytes = result && (await decodeStored(codec, resultSubject(p.task_id), result, what, refusePlain));
-      if (isDropped(bytes)) parent.resultDropped = true;
-      else if (bytes) parent.result = contentOf(bytes);
-      parents.push(parent);
-    }
+    data.parents = await Array.fromAsync(parents, (parent) => decodeParent(decoder, parent));
   }
-  return connect(data, hints ? await readHints(codec, hints) : undefined, surroundings);
+  return connect(data, hints ? await readHints(decoder.codec, hints) : undefined, surroundings);
 }
 
-/** Ignores a result that is gone or forbidden, because the handler may not need it. */
-function unlessUnreadable(error: unknown): undefined {
-  if (!RowlockError.is(error, "not_found") && !RowlockError.is(error, "denied")) throw error;
-}
-
-/** Decodes base64 from the server with the codec. */
+/** Decodes a value with the codec. Its errors keep the codec's reason. */
 export async function decodeStored(
-  codec: Codec,
-  subject: string,
-  base64: string,
-  what: string,
-  refusePlain: boolean,
+  { codec, refusePlain }: Decoder,
+  { subject, base64, what }: Stored,
 ): Promise<Uint8Array> {
   const data = new Uint8Array(Buffer.from(base64, "base64"));
   try {
@@ -109,4 +118,32 @@ export async function decodeStored(
     const code = retryDelayOf(cause) === undefined ? "invalid" : "unavailable";
     throw new RowlockError(code, `${what} can't be decoded: ${messageOf(cause)}`, { reason, cause });
   }
+}
+
+function storedPayload({ kind, related, payload = "" }: LeasedTask, { handlesFailures }: TaskDecoder): Stored {
+  const encodedFor = handlesFailures ? payloadKind({ kind, ...related }) : kind;
+  return { subject: payloadSubject(encodedFor), base64: payload, what: "the payload" };
+}
+
+async function decodeParent(decoder: TaskDecoder, given: ApiParent): Promise<Parent> {
+  // result_json is ignored because it rounds large integers.
+  const { result, result_json: _, ...fields } = given;
+  const { task_id: id, result_omitted: isOmitted = false } = fields;
+  const base64 = isOmitted ? await decoder.fetchResult(id).catch(unlessUnreadable) : result;
+  const parent = { ...fromApi(fields), resultOmitted: isOmitted && !base64 } as Parent;
+  if (!base64) return parent;
+
+  const what = `the result of its dependency ${id}`;
+  const bytes = await decodeStored(decoder, { subject: resultSubject(id), base64, what });
+  if (isDropped(bytes)) {
+    parent.resultDropped = true;
+  } else {
+    parent.result = contentOf(bytes);
+  }
+  return parent;
+}
+
+/** Ignores a result that is gone or forbidden, because the handler may not need it. */
+function unlessUnreadable(error: unknown): undefined {
+  if (!RowlockError.is(error, "not_found") && !RowlockError.is(error, "denied")) throw error;
 }

@@ -1,5 +1,5 @@
 // Messages between a worker and its heartbeat thread. They are delivered even while the main thread is blocked.
-import type { Connection } from "../connection.js";
+import type { Connection } from "../transport/connection.js";
 import type { Chunk } from "./output.js";
 
 /** A lease that heartbeats must list. */
@@ -33,33 +33,43 @@ export interface StartData extends ThreadData {
   timeOrigin: number;
 }
 
+/** A progress report in the API's form. */
+export interface ApiProgress {
+  task_id: string;
+  token: string;
+  percent: number;
+  message: string;
+}
+
 export type ToThread =
-  | { hold: HeldLease[] }
-  | { drop: string[] }
-  | { progress: { task_id: string; token: string; percent: number; message: string } }
+  /** Heartbeats must list these leases until they are dropped. */
+  | { type: "hold"; leases: HeldLease[] }
+  | { type: "drop"; tokens: string[] }
+  | { type: "progress"; progress: ApiProgress }
   /** Requests an immediate heartbeat, and a `confirmed` message with the same number. */
-  | { confirm: number }
-  | { output: Chunk }
-  | { token: string }
+  | { type: "confirm"; number: number }
+  | { type: "output"; chunk: Chunk }
+  /** The latest result of the token function. */
+  | { type: "token"; token: string }
   /** Closes the session, and then sets and notifies the cell. */
-  | { close: Int32Array }
-  | { end: true };
+  | { type: "close"; done: Int32Array }
+  /** Ends the thread once it has sent its output. */
+  | { type: "end" };
 
 export type FromThread =
-  | { ready: true }
-  /** The server revoked these leases. */
-  | { revoked: Revocation[] }
+  | { type: "ready" }
+  | { type: "revoked"; revocations: Revocation[] }
   /** The server asks these attempts to stop. */
-  | { stopping: string[] }
+  | { type: "stopping"; tokens: string[] }
   /** These attempts have a graceful cancellation to deliver. */
-  | { cancelling: string[] }
-  | { draining: true }
+  | { type: "cancelling"; tokens: string[] }
+  | { type: "draining" }
   /** The server no longer knows the session. */
-  | { ended: true }
+  | { type: "ended" }
   /** No heartbeat has succeeded within the TTL. */
-  | { expired: true }
-  /** The listed leases that are gone; undefined if the heartbeat failed. */
-  | { confirmed: number; gone: string[] | undefined };
+  | { type: "expired" }
+  /** `gone` has the tokens of the listed leases that are gone. It is undefined if the heartbeat failed. */
+  | { type: "confirmed"; number: number; gone: string[] | undefined };
 
 /** A lease that the worker has lost. */
 export interface Revocation {

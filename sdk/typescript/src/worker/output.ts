@@ -1,6 +1,6 @@
 import { setTimeout } from "../clock.js";
 import { RowlockError } from "../errors.js";
-import type { Link } from "../link.js";
+import type { Link } from "../transport/link.js";
 
 /** A chunk of an attempt's output in the API's form. */
 export interface Chunk {

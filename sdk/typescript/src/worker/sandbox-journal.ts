@@ -2,7 +2,7 @@
 
 import { performance } from "../clock.js";
 import { PLAIN } from "../codec.js";
-import { encodeTask } from "../encode.js";
+import { encodeTask } from "../enqueue/encode.js";
 import { type ErrorCode, messageOf, RowlockError } from "../errors.js";
 import type { TaskOptions } from "../options.js";
 import { mergeOptions } from "../options.js";
@@ -11,9 +11,10 @@ import type { Entry, JournalStore, Page, Terms, Write, Written } from "../steps/
 import { type NewTask, task } from "../task.js";
 import { decodePayload, type Encoded } from "../values/payload.js";
 import { snapshotArguments } from "../values/policy.js";
+import { retryDelayOf } from "./causes.js";
+import { RetryAfter, type StopCause } from "./errors.js";
 import type { LeasedTask } from "./leased-task.js";
-import { RetryAfter, retryDelayOf, type StopCause } from "./outcome.js";
-import { stoppedBy } from "./running.js";
+import { stoppedBy } from "./surroundings.js";
 
 type Call =
   | { load: true }

@@ -1,9 +1,11 @@
 // Messages between a worker and a sandbox process. They are sent by structured clone.
 
 import type { Hints } from "../values/hints.js";
-import type { Missed, Snoozed, StopCause, Suspension } from "./outcome.js";
-import type { TaskData, TaskLog } from "./running.js";
+import type { StopCause } from "./errors.js";
+import type { Missed, Snoozed, Suspension } from "./outcome.js";
+import type { TaskLog } from "./running.js";
 import type { JournalData, JournalRequest, JournalResponse } from "./sandbox-journal.js";
+import type { TaskData } from "./surroundings.js";
 
 /** What a sandbox needs to know of its worker. */
 export interface WorkerSettings {

@@ -8,12 +8,13 @@ import { CLASSES } from "../steps/errors.js";
 import { scopeOf } from "../steps/scope.js";
 import type { JournalStore } from "../steps/store.js";
 import { contentOf, isDropped } from "../values/json.js";
-import { Crashed, disclosing, Permanent, RetryAfter, Snooze } from "./outcome.js";
+import { Crashed, disclosing, Permanent, RetryAfter, Snooze } from "./errors.js";
 import { sandboxProgram } from "./programs.js";
-import { hintsOf, logError, type RunningTask, type StepStream, stoppedBy, surroundingsOf } from "./running.js";
+import type { RunningTask } from "./running.js";
 import type { SandboxSpec } from "./sandbox.js";
 import { journalData, serveJournal } from "./sandbox-journal.js";
 import type { ErrorChain, FromSandbox, SandboxOutcome, ToSandbox, WorkerSettings } from "./sandbox-messages.js";
+import { hintsOf, logError, type StepStream, stoppedBy, surroundingsOf } from "./surroundings.js";
 
 /** @internal How long a handler that was told to stop may clean up. */
 export const CLEANUP_TIME = 1_000;

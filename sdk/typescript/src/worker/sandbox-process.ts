@@ -5,15 +5,16 @@ import { DEFERRED, PLAIN } from "../codec.js";
 import { isError } from "../errors.js";
 import { noteCancelling } from "../steps/store.js";
 import type { AnyHandledTask } from "../task.js";
-import { attempt } from "./attempt.js";
+import { runAttempt } from "./attempt.js";
+import { chainOf, isUnexpected, textOf } from "./causes.js";
 import { captureConsole } from "./console.js";
 import { ownDisclosure } from "./disclosure.js";
 import { errorTypeOf } from "./error-type.js";
-import { chainOf, failed, isUnexpected, Stopped, textOf } from "./outcome.js";
-import { connect } from "./running.js";
+import { Stopped } from "./errors.js";
 import { SandboxStore } from "./sandbox-journal.js";
 import type { ErrorChain, FromSandbox, SandboxOutcome, ToSandbox } from "./sandbox-messages.js";
 import { findHandler } from "./sandbox-module.js";
+import { connect } from "./surroundings.js";
 
 // Kills this process and its children when the worker is gone. It is a thread because a handler may block the event loop.
 const WATCHDOG = `
@@ -76,7 +77,7 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
     progress: (percent, message) => report({ percent, message }),
   });
   // The worker knows whether the handler was told to stop, so it gets the error as it was thrown.
-  const o = await attempt(codec, type, task, [], (error) => failed(error));
+  const o = await runAttempt(task, { type, codec, ignoresStop: true });
   let outcome: SandboxOutcome;
   if (o.kind === "completed")
     outcome = { kind: "completed", bytes: o.bytes, raw: types.isUint8Array(o.result), missed: o.missed };

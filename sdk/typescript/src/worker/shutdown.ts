@@ -168,21 +168,6 @@ function passiveListeners(signal: NodeJS.Signals): number {
   return (current?.count ?? 0) + (legacy?.count ?? 0);
 }
 
-/** Returns a copy of a promise that reports `await`, `then` and `finally`, also after a `catch`. A `catch` alone does not count. */
-export function onAwait<T>(promise: Promise<T>, report: () => void): Promise<T> {
-  class Observed extends Promise<T> {
-    // biome-ignore lint/suspicious/noThenProperty: it is a promise
-    override then<A = T, B = never>(
-      fulfilled?: ((value: T) => A | PromiseLike<A>) | null,
-      rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
-    ): Promise<A | B> {
-      if (fulfilled) report();
-      return super.then(fulfilled, rejected);
-    }
-  }
-  return new Observed((resolve) => resolve(promise));
-}
-
 // Shared by all copies of this package in a process, such as the bundles of a Next.js application.
 const SHARED = Symbol.for("rowlock.shutdown");
 

@@ -5,7 +5,7 @@ import { outputSubject } from "../codec.js";
 import { sleep } from "../duration.js";
 import { type ApiError, RowlockError } from "../errors.js";
 import { characterBoundary } from "../values/text.js";
-import type { StepStream } from "./running.js";
+import type { StepStream } from "./surroundings.js";
 
 /** The pauses after a request and after a failed one, and the timeout of one, in milliseconds. */
 const INTERVAL = 100;

@@ -1,5 +1,5 @@
 // A server silently drops the options that its feature level lacks, so a client checks the level before it sends any.
-import { RowlockError } from "./errors.js";
+import { RowlockError } from "../errors.js";
 import { Failure } from "./failures.js";
 
 /** The feature level that a call needs. */
@@ -32,9 +32,10 @@ export function checkLevel(status: ApiStatus, { level, what }: Requirement): num
 
   // A member reports 0 until it has found its cluster, and 1 until it has applied the first raise.
   if (applied <= 1 && limit !== 1) {
-    return new Failure(new RowlockError("unavailable", "the server is waiting for its cluster to form"), "api");
+    const error = new RowlockError("unavailable", "the server is waiting for its cluster to form");
+    return new Failure(error, { source: "api" });
   }
   const problem = `${what} requires feature level ${level}, and the cluster is at level ${current}`;
   const message = `${problem}: upgrade all servers, one release at a time, and raise any --max-feature-level`;
-  return new Failure(new RowlockError("state", message, { reason: "feature_level" }), "api");
+  return new Failure(new RowlockError("state", message, { reason: "feature_level" }), { source: "api" });
 }

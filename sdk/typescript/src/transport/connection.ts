@@ -1,9 +1,9 @@
 import { existsSync } from "node:fs";
 import { isIPv6 } from "node:net";
 import { join } from "node:path";
-import { RowlockError } from "./errors.js";
+import { RowlockError } from "../errors.js";
+import { readText } from "../text-file.js";
 import { isLoopback } from "./proxy.js";
-import { readText } from "./text-file.js";
 
 /** The default address of a server. */
 const DEFAULT_ADDR = "127.0.0.1";
@@ -61,7 +61,10 @@ export function connectionOf(config: ConnectionConfig, env: Environment = proces
       return existsSync(path) ? path : undefined;
     };
     tls.ca ??= mounted("ca.crt");
-    if (!tls.cert && !tls.key) [tls.cert, tls.key] = [mounted("tls.crt"), mounted("tls.key")];
+    if (!tls.cert && !tls.key) {
+      tls.cert = mounted("tls.crt");
+      tls.key = mounted("tls.key");
+    }
     if (token === undefined) tokenFile ??= mounted("token");
   }
   if (!tls.cert !== !tls.key) throw new RowlockError("invalid", "tls.cert and tls.key go together");
@@ -133,11 +136,6 @@ export function firstToken(path: string): string {
     if (token && !token.startsWith("#") && !token.startsWith("sha256:")) return token;
   }
   throw new RowlockError("invalid", `the token file ${path} has no token`);
-}
-
-/** Reads a PEM file, unless the argument is already PEM text. */
-export function pem(file: string): string {
-  return file.includes("-----BEGIN") ? file : readText(file);
 }
 
 function text(value: string | undefined): string | undefined {

@@ -1,0 +1,134 @@
+import { isDeepStrictEqual } from "node:util";
+import { type Codec, payloadSubject } from "../codec.js";
+import { RowlockError } from "../errors.js";
+import { outsideRequests } from "../neutral.js";
+import { apiOptions, mergeOptions } from "../options.js";
+import type { AnyTaskType, NewTask } from "../task.js";
+import { currentTrace } from "../trace.js";
+import { type Hints, hintLabels, sealHints } from "../values/hints.js";
+import { decodePayload, type Encoded } from "../values/payload.js";
+import { snapshotArguments, type ValuePolicy } from "../values/policy.js";
+import { type StandardSchema, validate, validateDecoded } from "../values/schema.js";
+
+/**
+ * Sees every task before it is encoded, including those of workflows and batches. It returns the task to use, or throws. For the tasks
+ * of a schedule, it runs outside the caller's asynchronous context, and is left out if it throws.
+ */
+export type EnqueueMiddleware = (task: NewTask) => NewTask;
+
+/** The settings that decide how tasks are encoded. */
+export interface Encoding extends ValuePolicy {
+  readonly codec: Codec;
+  readonly middleware: readonly EnqueueMiddleware[];
+  /** The task is a schedule's template, in whose payload the server replaces placeholders. */
+  readonly template?: boolean;
+}
+
+/** A new task in the API's form. */
+export interface EncodedTask extends Record<string, unknown> {
+  kind: string;
+  /** Encoded by the codec, in base64. */
+  payload?: string;
+  labels?: Record<string, string>;
+}
+
+/** What the server replaces in the payload of a schedule's template. */
+const PLACEHOLDER = /\{\{(nominal_time|nominal_unix|nominal_date|schedule)\}\}/;
+
+/** Converts a task to the API's form. The payload and options are copied before the first `await`, so callers may reuse them at once. */
+export async function encodeTask(encoding: Encoding, given: NewTask): Promise<EncodedTask> {
+  const { type, payload, options } = applyMiddleware(encoding.middleware, given);
+  checkType(type);
+
+  const task = apiOptions(mergeOptions(type.options, options)) as EncodedTask;
+  task.kind = type.kind;
+  if (!encoding.template) task.trace_context ??= currentTrace(); // a new trace would change the schedule
+
+  const what = `the payload of kind ${JSON.stringify(type.kind)}`;
+  const copy = snapshotArguments(encoding, payload, what);
+  if (type.payload) await validateCopy(type.payload, copy, what);
+  if (copy.bytes.length > 0) task.payload = await seal(encoding, type.kind, copy.bytes);
+  if (copy.hints) {
+    const sealedHints = await sealHints(encoding.codec, copy.hints, task.payload ?? "");
+    task.labels = { ...task.labels, ...hintLabels(copy.hints, what, task.labels, sealedHints) };
+  }
+  return task;
+}
+
+function applyMiddleware(middleware: readonly EnqueueMiddleware[], given: NewTask): NewTask {
+  if (!given?.type) throw new RowlockError("invalid", "expected a task: create one with type.of(payload, options)");
+
+  let task = given;
+  for (const change of middleware) {
+    task = change(task);
+    if (!task?.type) throw new RowlockError("invalid", "a client's middleware must return the task synchronously");
+  }
+  return task;
+}
+
+/** Throws unless a program may enqueue tasks of a type. */
+function checkType({ kind, handlesFailures }: AnyTaskType): void {
+  if (typeof kind !== "string") {
+    throw new RowlockError("invalid", "a task's kind must be a string, such as send_email");
+  }
+  if (handlesFailures) {
+    throw new RowlockError("invalid", `cannot enqueue the failure handler ${kind}: name it in a task's onFailure`);
+  }
+}
+
+/** Validates what the worker will decode, rather than what the caller passed. */
+function validateCopy(schema: StandardSchema, copy: Encoded, what: string): Promise<unknown> {
+  const decoded = decodePayload(copy);
+  return copy.change ? validateDecoded(schema, decoded, what, copy.bytes) : validate(schema, decoded, what);
+}
+
+/** Returns the middleware for the tasks of one schedule, whose ticks belong to no request. It warns once of each that throws. */
+export function forSchedules(
+  middleware: readonly EnqueueMiddleware[],
+  warn: (message: string) => void,
+): EnqueueMiddleware[] {
+  return middleware.map((change, index) => {
+    let hasWarned = false;
+    return (task) => {
+      try {
+        return outsideRequests(() => change(task));
+      } catch {
+        // The error's text may quote the payload.
+        if (!hasWarned) warn(`middleware[${index}] is left out, because it throws outside a request`);
+        hasWarned = true;
+        return task;
+      }
+    };
+  });
+}
+
+/** Encodes the new payload of an existing task, which keeps the type hints of its old one. */
+export function encodeReplacement(
+  encoding: Encoding,
+  { kind, hints }: { kind: string; hints: Hints | undefined },
+  next: Encoded,
+): Promise<string> {
+  const asStored = decodePayload({ bytes: next.bytes, hints });
+  if (isDeepStrictEqual(asStored, decodePayload(next))) return seal(encoding, kind, next.bytes);
+
+  const rule = "must have dates, bigints and bytes in the same places as the original";
+  throw new RowlockError("invalid", `a corrected payload of kind ${JSON.stringify(kind)} ${rule}`);
+}
+
+/** Applies the codec and returns base64. */
+async function seal({ codec, template }: Encoding, kind: string, plain: Uint8Array): Promise<string> {
+  if (plain.length === 0) return "";
+
+  const sealed = Buffer.from(await codec.encode(payloadSubject(kind), plain));
+  if (template) checkPlaceholders(plain, sealed);
+  return sealed.toString("base64");
+}
+
+/** Throws if the codec has hidden a placeholder from the server. */
+function checkPlaceholders(plain: Uint8Array, sealed: Buffer): void {
+  const placeholder = PLACEHOLDER.exec(Buffer.from(plain).toString())?.[0];
+  if (!placeholder || sealed.includes(placeholder)) return;
+
+  const advice = "read t.nominalAt and t.schedule in the handler";
+  throw new RowlockError("invalid", `the server cannot replace ${placeholder} in an encrypted payload: ${advice}`);
+}
