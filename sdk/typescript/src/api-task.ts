@@ -1,8 +1,8 @@
 // Decodes a task that the API returns.
 import { fromApi } from "./api.js";
-import { type Codec, payloadSubject, resultSubject } from "./codec.js";
+import { type Codec, ERROR_SUBJECT, payloadSubject, resultSubject } from "./codec.js";
 import { RowlockError } from "./errors.js";
-import type { State, TaskInfo } from "./info.js";
+import type { State, TaskError, TaskInfo } from "./info.js";
 import { isReference } from "./keyring.js";
 import { isUnfetched } from "./unfetched.js";
 import { readHints, splitLabels } from "./values/hints.js";
@@ -59,6 +59,9 @@ export async function taskInfo(codec: Codec, task: ApiTask, options: ReadOptions
   const { payload, result, journal: _, ...fields } = task;
   const { labels, hints } = splitLabels(task.labels);
   const info = { kind: "", errors: [], ...fromApi(fields), labels } as unknown as TaskInfo;
+  for (const error of info.errors) {
+    if (error.detail) await decodeDetail(codec, error, error.detail);
+  }
 
   if (options.omitsValues) info.valuesOmitted = true;
   if (options.omitsValues || task.redacted) {
@@ -95,6 +98,16 @@ export async function resultOf(codec: Codec, task: ApiTask): Promise<{ value?: u
   if (result.isUnfetched || (result.error && isReference(result.bytes))) throw result.error;
   if (isDropped(result.bytes)) throw droppedError(`task ${task.id}`);
   return result;
+}
+
+/** Replaces the stored detail of an error with its text, or removes it if the codec cannot read it. */
+async function decodeDetail(codec: Codec, error: TaskError, base64: string): Promise<void> {
+  try {
+    const bytes = await codec.decode(ERROR_SUBJECT, new Uint8Array(Buffer.from(base64, "base64")));
+    error.detail = Buffer.from(bytes).toString();
+  } catch {
+    delete error.detail;
+  }
 }
 
 function setPayload(info: TaskInfo, payload: Decoded): void {

@@ -83,7 +83,7 @@ export class Batches {
     checkRequest("batches.create", options);
     checkBatch(batch);
     const body = {
-      ...(await encodeBatch(this.client.encoding, batch)),
+      ...(await encodeBatch(this.client.encoding, batch, options)),
       idle_timeout_seconds: seconds(batch.idleTimeout, "idleTimeout"),
     };
     return batchInfo(await this.client.change("POST", "/batches", withLease(body), options));
@@ -134,9 +134,10 @@ function batchInfo(answer: { batch?: object }): BatchInfo {
 export async function encodeBatch(
   encoding: Encoding,
   { name, onSuccess, onDeath, onComplete }: NewBatch,
+  call?: CallOptions,
 ): Promise<object> {
   const [on_success, on_death, on_complete] = await Promise.all(
-    [onSuccess, onDeath, onComplete].map((t) => t && encodeTask(encoding, t)),
+    [onSuccess, onDeath, onComplete].map((t) => t && encodeTask(encoding, t, call)),
   );
   return { name, on_success, on_death, on_complete };
 }

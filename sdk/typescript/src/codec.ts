@@ -27,6 +27,9 @@ export function outputSubject(taskId: string): string {
   return `output:${taskId}`;
 }
 
+/** The subject of the text of an attempt's error. It has no task ID, because an import can change that. */
+export const ERROR_SUBJECT = "error:attempt";
+
 /** Returns the subject of a step's value, a checkpoint or a signal. It has no task ID, because a retry can copy a journal to a new task. */
 export function entrySubject(kind: string, name: string): string {
   return `${kind}:${name}`;

@@ -17,6 +17,8 @@ export interface FailureHandler<Input, Payload> extends HandledTask<Input, Paylo
 export interface FailureConfig<Input, Payload> {
   /** Default: the queue in which the dead letter failed. */
   queue?: string | undefined;
+  /** Its former kinds, after a rename. Tasks that were enqueued before it still name one of them. */
+  aliases?: readonly string[] | undefined;
   /** Validates the dead letter's payload. */
   payload?: StandardSchema<Input, Payload> | undefined;
 }
@@ -25,7 +27,7 @@ const OF_QUEUE = "it has the defaults of its queue, so give it a queue, and chan
 
 const checkConfig = optionCheck<FailureConfig<unknown, unknown>>(
   "a failure handler",
-  { queue: true, payload: true },
+  { queue: true, aliases: true, payload: true },
   { maxAttempts: OF_QUEUE, timeout: OF_QUEUE, backoff: OF_QUEUE },
 );
 
@@ -51,7 +53,7 @@ export function failureHandler(kind: string, first: unknown, second?: unknown): 
   if (typeof first === "function")
     checkUnused(second, "failureHandler(kind, handler, options)", "pass the options before the handler");
   checkConfig(config);
-  const { queue, payload } = config as FailureConfig<unknown, unknown>;
-  const type = task(kind, { queue, payload }, handler as () => unknown);
+  const { queue, aliases, payload } = config as FailureConfig<unknown, unknown>;
+  const type = task(kind, { queue, aliases, payload }, handler as () => unknown);
   return Object.assign(type, { queue, handlesFailures: true });
 }

@@ -13,7 +13,15 @@ export interface TaskError {
   at: Date;
   attempt: number;
   cause: "failed" | "permanent" | "timeout" | "worker_lost";
+  /** If the worker has payload keys, it is usually only the class of the error. */
   message?: string;
+  /**
+   * The full text of an error whose `message` conceals it. It is stored encrypted, and is absent if the client lacks the key or the
+   * snapshot omits the payload.
+   */
+  detail?: string;
+  /** The servers have dropped `detail` for lack of memory, or because of its size. */
+  detailDropped?: boolean;
   workerId?: string;
   /** Set if it was an attempt of this step that failed, and not the task's attempt. */
   step?: string;

@@ -183,7 +183,7 @@ export function apiBackoff(b: Backoff | undefined): ApiBackoff | undefined {
 }
 
 /** The names that a task's options can have beside those of `TaskOptions`, depending on the call. */
-const OTHER_NAMES = ["signal", "requestId", "payload", "result"];
+const OTHER_NAMES = ["signal", "requestId", "aliases", "payload", "result"];
 
 /** Returns options whose fields are all own properties. Spreading them would lose inherited ones, such as the getters of a class. */
 export function ownOptions<T extends object>(options: T): T {

@@ -1,4 +1,4 @@
-import { type EnqueueMiddleware, encodeTask } from "./enqueue/encode.js";
+import { type Encoding, type EnqueueMiddleware, encodeTask } from "./enqueue/encode.js";
 import { RowlockError } from "./errors.js";
 import { emptyKeyring } from "./keyring.js";
 import type { NewTask } from "./task.js";
@@ -105,7 +105,12 @@ export class Outbox {
   statement(tasks: NewTask | readonly NewTask[]): Promise<{ text: string; values: [string] }>;
   async statement(tasks: NewTask | readonly NewTask[], unused?: unknown): Promise<{ text: string; values: [string] }> {
     checkUnused(unused, "outbox.statement(tasks, options)", PER_TASK);
-    const encoding = { ...this.#policy, codec: emptyKeyring(), middleware: this.config.middleware ?? [] };
+    const encoding: Encoding = {
+      ...this.#policy,
+      codec: emptyKeyring(),
+      middleware: this.config.middleware ?? [],
+      hasLevel: () => true, // the relay leaves out what its cluster does not take
+    };
     const encoded = await Promise.all([tasks].flat().map((t) => encodeTask(encoding, t)));
     for (const task of encoded) validateNewTask(task);
     // In base64, because jsonb reorders keys, rewrites numbers and rejects \u0000.

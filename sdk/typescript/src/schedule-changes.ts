@@ -136,7 +136,7 @@ function runOfMerged(stored: ApiTemplate, task: NewTask): Run {
   const { labels } = splitLabels(stored.labels); // the type hints describe the old payload
   return async (encoding) => {
     const encoded = await encodeTask(encoding, { ...task, options: { ...task.options, queue } });
-    return { task: merged({ ...stored, labels }, ["payload"], encoded) };
+    return { task: merged({ ...stored, labels }, ["payload", "former_kinds"], encoded) };
   };
 }
 

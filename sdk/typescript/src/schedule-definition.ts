@@ -84,6 +84,7 @@ export const checkOptions = optionCheck<ScheduleOptions>(
 export interface ApiTemplate {
   queue?: string;
   kind?: string;
+  former_kinds?: string[];
   payload?: string;
   labels?: Record<string, string>;
   unique_mode?: string;

@@ -57,6 +57,8 @@ export interface ScheduleInfo {
 export interface ScheduledTask {
   queue: string;
   kind: string;
+  /** Its former kinds. */
+  aliases?: string[];
   /** As in `TaskInfo`, with its placeholders. Reading it throws if it is unavailable, as in a list or without the payload key. */
   payload?: unknown;
   labels: Record<string, string>;
@@ -169,9 +171,10 @@ function whyWithheld({ name, redacted }: ApiSchedule, listed: boolean): (() => E
 }
 
 async function scheduledTask(codec: Codec, t: ApiTemplate, withheld?: () => Error): Promise<ScheduledTask> {
-  const { payload, unique_mode, on_parent_failure, ...rest } = t;
+  const { payload, former_kinds, unique_mode, on_parent_failure, ...rest } = t;
   const { labels, hints } = splitLabels(t.labels);
   const task = { kind: "", ...fromApi(rest), labels } as ScheduledTask;
+  if (former_kinds?.length) task.aliases = former_kinds;
   if (t.unique_key && unique_mode) task.uniqueMode = unique_mode;
   if (on_parent_failure === "cancel") task.cancelOnParentFailure = true;
   if (withheld) {

@@ -1,3 +1,4 @@
+import { aliasesOf } from "./aliases.js";
 import { checkTaskOptions, type FailureTarget, ownOptions, type TaskOptions } from "./options.js";
 import { checkUnused } from "./unknown-options.js";
 import type { AsJson } from "./values/json.js";
@@ -24,6 +25,8 @@ export interface NewTask<Result = unknown> {
  */
 export interface TaskType<Input, Payload, Result, Received = Result> {
   readonly kind: string;
+  /** Its former kinds. */
+  readonly aliases?: readonly string[];
   /** The default options of its tasks. */
   readonly options: TaskOptions;
   readonly payload: StandardSchema<Input, Payload> | undefined;
@@ -53,6 +56,11 @@ export type PayloadArgs<Input> = undefined extends Input
 
 /** The schemas and default options of a kind. */
 export interface TaskConfig<Input, Payload, Result> extends TaskOptions {
+  /**
+   * Up to 32 former kinds, after a rename. A worker also runs their tasks, and their unique keys and request IDs count as those of this
+   * kind.
+   */
+  aliases?: readonly string[] | undefined;
   /** Validates payloads in the producer and in the worker: zod, valibot, arktype or any other Standard Schema. */
   payload?: StandardSchema<Input, Payload> | undefined;
   /** Validates results when they are returned and when they are read. */
@@ -116,10 +124,11 @@ export function task(kind: string, first?: unknown, second?: unknown): AnyTaskTy
   const hasConfig = typeof first !== "function";
   if (!hasConfig) checkUnused(second, "task(kind, handler, options)", "pass the options before the handler");
   const config = (hasConfig ? (first ?? {}) : {}) as TaskConfig<unknown, unknown, unknown>;
-  const { payload, result, ...options } = ownOptions(config);
+  const { aliases, payload, result, ...options } = ownOptions(config);
   checkTaskOptions(options);
   const type: AnyTaskType = {
     kind,
+    aliases: aliasesOf({ kind, aliases }),
     options,
     payload,
     result,

@@ -20,6 +20,7 @@ export function nameRule(what: "queue" | "schedule", name: string): Rule {
 interface Options {
   queue: string;
   kind: string;
+  former_kinds?: string[];
   delay_seconds?: number;
   run_at?: string;
   backoff?: ApiBackoff;
@@ -117,6 +118,7 @@ export function validate(t: Options): void {
     ...Object.entries(TEXTS).flatMap(([field, most]) => textRules(field, Reflect.get(t, field) ?? "", most)),
     ...Object.entries(COUNTS).map(([field, most]) => countRule(field, Reflect.get(t, field) ?? 0, most)),
     ...["labels", "require"].flatMap((field) => labelRules(field, Reflect.get(t, field) ?? {})),
+    ...(t.former_kinds ?? []).flatMap((kind) => textRules("former_kinds", kind, TEXTS.kind)),
     ...durationRules(t),
     ...backoffRules(t.backoff ?? {}),
     ...failureRules(t),

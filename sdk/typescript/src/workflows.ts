@@ -51,7 +51,7 @@ export class Workflows {
     options: CallOptions = {},
   ): Promise<GraphReceipt<keyof G & string>> {
     checkEnqueue(options);
-    const tasks = await encodeGraph(this.client.encoding, graph);
+    const tasks = await encodeGraph(this.client.encoding, graph, options);
     type Answer = { workflow_id: string; task_ids: Record<keyof G & string, string> };
     const body = { name, tasks: tasks.map(withLease) };
     const answer = await this.client.change<Answer>("POST", "/workflows", body, callOptions(options));
@@ -98,6 +98,10 @@ export class Workflows {
 }
 
 /** Converts a graph to the API's tasks. */
-export function encodeGraph(encoding: Encoding, graph: Graph): Promise<object[]> {
-  return Promise.all(Object.entries(graph).map(async ([ref, t]) => ({ ref, ...(await encodeTask(encoding, t)) })));
+export function encodeGraph(encoding: Encoding, graph: Graph, call?: CallOptions): Promise<object[]> {
+  const tasks = Object.entries(graph).map(async ([ref, task]) => ({
+    ref,
+    ...(await encodeTask(encoding, task, call)),
+  }));
+  return Promise.all(tasks);
 }

@@ -87,6 +87,7 @@ for (const [queue, type] of Object.entries(places)) {
     for (const [name, stored] of Object.entries({ ...STORED, ...crash })) {
       const { id, errors } = await run(name);
       assert.equal(errors.at(-1)?.message, stored);
+      if (name !== "crash") assert.match(errors.at(-1)?.detail ?? "", new RegExp(MARKER));
       assert.match(await outputOf(client, id), new RegExp(MARKER));
     }
     await run("replayed");

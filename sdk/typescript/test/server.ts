@@ -117,8 +117,11 @@ export class Server {
 }
 
 /** Starts a server and a client that last until the file's tests have ended. Await it before the file declares its first test. */
-export async function serverForFile(options: { flags?: string[]; config?: ClientConfig } = {}) {
-  const server = await Server.start(...(options.flags ?? []));
+export async function serverForFile(options: { flags?: string[]; config?: ClientConfig; maxLevel?: number } = {}) {
+  const { flags = [], maxLevel } = options;
+  // The development server has no limit for its feature level.
+  const [member] = maxLevel ? await Server.cluster(1, "--max-feature-level", String(maxLevel), ...flags) : [];
+  const server = member ?? (await Server.start(...flags));
   const client = server.client(options.config);
   after(async () => {
     client.close();

@@ -1,10 +1,12 @@
 import { isDeepStrictEqual } from "node:util";
+import type { CallOptions } from "../call.js";
 import { type Codec, payloadSubject } from "../codec.js";
 import { RowlockError } from "../errors.js";
 import { outsideRequests } from "../neutral.js";
 import { apiOptions, mergeOptions } from "../options.js";
 import type { AnyTaskType, NewTask } from "../task.js";
 import { currentTrace } from "../trace.js";
+import { LEVEL_FORMER_KINDS } from "../transport/level.js";
 import { type Hints, hintLabels, sealHints } from "../values/hints.js";
 import { decodePayload, type Encoded } from "../values/payload.js";
 import { snapshotArguments, type ValuePolicy } from "../values/policy.js";
@@ -22,11 +24,14 @@ export interface Encoding extends ValuePolicy {
   readonly middleware: readonly EnqueueMiddleware[];
   /** The task is a schedule's template, in whose payload the server replaces placeholders. */
   readonly template?: boolean;
+  /** Reports whether the cluster takes the fields of a feature level. */
+  hasLevel(level: number, signal?: AbortSignal): boolean | Promise<boolean>;
 }
 
 /** A new task in the API's form. */
 export interface EncodedTask extends Record<string, unknown> {
   kind: string;
+  former_kinds?: string[];
   /** Encoded by the codec, in base64. */
   payload?: string;
   labels?: Record<string, string>;
@@ -35,8 +40,11 @@ export interface EncodedTask extends Record<string, unknown> {
 /** What the server replaces in the payload of a schedule's template. */
 const PLACEHOLDER = /\{\{(nominal_time|nominal_unix|nominal_date|schedule)\}\}/;
 
-/** Converts a task to the API's form. The payload and options are copied before the first `await`, so callers may reuse them at once. */
-export async function encodeTask(encoding: Encoding, given: NewTask): Promise<EncodedTask> {
+/**
+ * Converts a task to the API's form, for a call with the given options. The payload and options are copied before the first `await`, so
+ * callers may reuse them at once.
+ */
+export async function encodeTask(encoding: Encoding, given: NewTask, call: CallOptions = {}): Promise<EncodedTask> {
   const { type, payload, options } = applyMiddleware(encoding.middleware, given);
   checkType(type);
 
@@ -51,6 +59,12 @@ export async function encodeTask(encoding: Encoding, given: NewTask): Promise<En
   if (copy.hints) {
     const sealedHints = await sealHints(encoding.codec, copy.hints, task.payload ?? "");
     task.labels = { ...task.labels, ...hintLabels(copy.hints, what, task.labels, sealedHints) };
+  }
+
+  // Former kinds count only in the checks of unique keys and request IDs. An update can give a schedule's task a key later.
+  const isChecked = task.unique_key || call.requestId !== undefined || encoding.template;
+  if (type.aliases?.length && isChecked && (await encoding.hasLevel(LEVEL_FORMER_KINDS, call.signal))) {
+    task.former_kinds = [...type.aliases];
   }
   return task;
 }

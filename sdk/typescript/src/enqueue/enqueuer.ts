@@ -31,7 +31,7 @@ export class Enqueuer {
 
   async one(what: NewTask | AnyTaskType | string, args: unknown[]): Promise<TaskReceipt> {
     const { added, options } = parseArguments(what, args);
-    const encoded = await encodeTask(this.client.encoding, added);
+    const encoded = await encodeTask(this.client.encoding, added, options);
     const receipt = await this.#producer.one(withLease(encoded), options);
     expectTask(receipt, added.type, encoded);
     return this.#withState(receipt);
@@ -40,7 +40,7 @@ export class Enqueuer {
   async many(tasks: readonly NewTask[], options: CallOptions): Promise<TaskReceipt[]> {
     checkMany(options);
     const types = tasks.map((added) => added?.type); // the caller may reuse its array at once
-    const encoded = await Promise.all(tasks.map((added) => encodeTask(this.client.encoding, added)));
+    const encoded = await Promise.all(tasks.map((added) => encodeTask(this.client.encoding, added, options)));
     const receipts = await this.#producer.many(encoded.map(withLease), options);
     for (const [i, receipt] of receipts.entries()) {
       expectTask(receipt, types[i] as AnyTaskType, encoded[i] as EncodedTask);
@@ -54,7 +54,7 @@ export class Enqueuer {
   /** Returns the receipt of a task that was enqueued earlier. */
   receipt(id: string, type: AnyTaskType | undefined): TaskReceipt {
     const receipt = { id, existing: false };
-    expect(receipt, { kind: type?.kind || undefined, schema: type?.result });
+    expect(receipt, { named: type?.kind ? type : undefined, schema: type?.result });
     return this.#withState(receipt);
   }
 
@@ -87,5 +87,6 @@ function parseArguments(
 
 /** Records in a receipt what was enqueued. The kind is that after the middleware, and only an existing task can have another. */
 function expectTask(receipt: Receipt, type: AnyTaskType, encoded: EncodedTask): void {
-  expect(receipt, { kind: receipt.existing ? encoded.kind : undefined, schema: type.result });
+  const named = receipt.existing ? { kind: encoded.kind, aliases: type.aliases } : undefined;
+  expect(receipt, { named, schema: type.result });
 }

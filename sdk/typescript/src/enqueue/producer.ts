@@ -211,8 +211,8 @@ export class Producer implements Sender {
 
 /** Returns the size of a task without the fields that can differ in a retry of its request. */
 function repeatableSize(task: EncodedTask, json: string): number {
-  const { added_by, ...repeatable } = task;
-  return added_by ? JSON.stringify(repeatable).length : json.length;
+  const { added_by, former_kinds, ...repeatable } = task;
+  return added_by || former_kinds ? JSON.stringify(repeatable).length : json.length;
 }
 
 function abortedBeforeSending(cause: unknown): RowlockError {

@@ -1,4 +1,5 @@
 // A receipt is plain data, which can be copied, compared and serialized. What else it knows is in properties that are not enumerable.
+import { kindsOf, type Named } from "../aliases.js";
 import { type Receipt, RowlockError } from "../errors.js";
 import type { State } from "../info.js";
 import { idOf, type TaskKey, type TaskRef } from "../task-ref.js";
@@ -13,7 +14,7 @@ export interface TaskReceipt<Result = unknown> extends Receipt<Result> {
 /** What the holder of a receipt expects of its task. */
 export interface Expectation {
   /** The kind that was asked for, if the task may have another: a unique key can belong to a task of any kind. */
-  kind: string | undefined;
+  named: Named | undefined;
   /** The schema that restores the types in its result. */
   schema: StandardSchema | undefined;
 }
@@ -22,7 +23,7 @@ const EXPECTATION = Symbol("expectation");
 
 /** Records an expectation in a receipt. */
 export function expect(receipt: Receipt, expectation: Expectation): void {
-  if (expectation.kind === undefined && !expectation.schema) return;
+  if (!expectation.named && !expectation.schema) return;
   Object.defineProperty(receipt, EXPECTATION, { value: expectation });
 }
 
@@ -39,7 +40,7 @@ export function checkKind(ref: TaskRef | TaskKey, kind: string): void {
 
   const receipt = ref as Receipt;
   const id = idOf(receipt);
-  const problem = `task ${id} is of kind "${kind}", not "${expectation.kind}"`;
+  const problem = `task ${id} is of kind "${kind}", not "${expectation.named?.kind}"`;
   const remedy = receipt.existing ? "give each kind its own unique keys" : "pass the definition of that kind";
   throw new RowlockError("conflict", `${problem}: ${remedy}, or ask for the result by ID`, { existingId: id });
 }
@@ -54,6 +55,6 @@ function expectationOf(ref: TaskRef | TaskKey): Expectation | undefined {
   return typeof ref === "string" ? undefined : Reflect.get(ref, EXPECTATION);
 }
 
-function allows(expectation: Expectation, kind: string): boolean {
-  return expectation.kind === undefined || expectation.kind === kind;
+function allows({ named }: Expectation, kind: string): boolean {
+  return !named || kindsOf(named).includes(kind);
 }

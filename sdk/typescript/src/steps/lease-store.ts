@@ -15,7 +15,7 @@ import type { NewTask } from "../task.js";
 import { hasKeys } from "../values/secrecy.js";
 import { checkSize } from "../values/size.js";
 import type { StopCause } from "../worker/errors.js";
-import { decodeStored, type LeasedTask } from "../worker/leased-task.js";
+import { decodeStored, type LeasedTask, leaseHasLevel } from "../worker/leased-task.js";
 import type { JournalCache } from "./cache.js";
 import { type Entry, type JournalStore, MAX_DETAIL, type Page, type Terms, type Write, type Written } from "./store.js";
 import { type Holder, type JournalWriter, leaseLost, pause } from "./writer.js";
@@ -122,7 +122,8 @@ export class LeaseStore implements JournalStore {
   }
 
   encodeChild(task: NewTask): Promise<object> {
-    return encodeTask(this.access.encoding, task);
+    const hasLevel = (level: number): boolean => leaseHasLevel(this.lease.given, level);
+    return encodeTask({ ...this.access.encoding, hasLevel }, task);
   }
 
   /** Passes the value or the error detail of a write through the codec. A write never has both. */

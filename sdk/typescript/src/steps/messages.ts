@@ -64,7 +64,7 @@ export async function sendMessage(
 ): Promise<SendReceipt> {
   checkSend(options);
   const [target, payload] = await Promise.all([
-    to.start ? starting(client, to.start) : to,
+    to.start ? starting(client, to.start, options) : to,
     encode(client, name, value),
   ]);
   const body = { ...target, name, payload, message_id: options.messageId || randomUUID() };
@@ -76,8 +76,8 @@ export async function sendMessage(
   return { id, duplicate: duplicate === true, started: started === true };
 }
 
-async function starting(client: ApiClient, task: NewTask): Promise<object> {
-  const start = await encodeTask(client.encoding, task);
+async function starting(client: ApiClient, task: NewTask, call: CallOptions): Promise<object> {
+  const start = await encodeTask(client.encoding, task, call);
   if (start.unique_key) return { queue: start.queue, unique_key: start.unique_key, start: withLease(start) };
   throw new RowlockError("invalid", "a task that a message starts needs a key, as in type.of(payload, { unique })");
 }

@@ -4,6 +4,7 @@ import type { State } from "../info.js";
 export interface ApiNewTask {
   queue: string;
   kind: string;
+  former_kinds?: string[];
   payload?: string;
   priority?: number;
   delay_seconds?: number;
@@ -41,7 +42,7 @@ export interface ApiNewTask {
 }
 
 /** A stored task in the API's form. */
-export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
+export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by" | "former_kinds"> {
   id: string;
   spawned_by?: string;
   waiting_for?: string[];
@@ -58,7 +59,7 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   retry_count: number;
   enqueued_at: string;
   run_at: string;
-  errors: { at: string; attempt: number; cause: string; message: string }[];
+  errors: { at: string; attempt: number; cause: string; message: string; detail?: string }[];
   result: string;
   reason: string;
   dependencies: { task_id: string; when: string }[];

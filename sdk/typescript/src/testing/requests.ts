@@ -7,7 +7,7 @@ import { enforce, validate } from "../validation.js";
  * The fields of the messages inside requests. The test client acts as one worker that has every label and never dies, so
  * `require`, `sticky_key` and `max_worker_deaths` are only stored. So is `cost`, because it enforces no rates.
  */
-const NEW_TASK = `queue kind payload priority delay_seconds run_at max_attempts max_worker_deaths timeout_seconds ttl_seconds
+const NEW_TASK = `queue kind former_kinds payload priority delay_seconds run_at max_attempts max_worker_deaths timeout_seconds ttl_seconds
   unique_key unique_mode unique_window_seconds debounce_max_seconds fair_key labels trace_context backoff depends_on dependencies
   on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure give_up_after_seconds cost`;
 

@@ -137,12 +137,13 @@ function settledOf({ completed, failed, snoozed_seconds, hold_key, suspended }: 
     return { kind: "snoozed", delay: snoozed_seconds * 1000, ...(hold_key && { keyHold: hold_key }) };
   if (suspended) return { kind: "suspended", ...suspended };
   if (!failed) return { kind: "released" };
-  const { message, permanent, retry_after_seconds } = failed;
+  const { message, detail, permanent, retry_after_seconds } = failed;
   return {
     kind: "failed",
     error: undefined,
     crashed: false,
     message,
+    detail: detail ? Buffer.from(detail, "base64") : undefined,
     permanent,
     retryAfter: retry_after_seconds * 1000,
   };

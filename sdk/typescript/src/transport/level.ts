@@ -12,6 +12,10 @@ export interface Requirement {
 /** What every call needs. */
 export const BASELINE: Requirement = { level: 14, what: "this version of the SDK" };
 
+/** The levels of the fields that are left out below them. */
+export const LEVEL_FORMER_KINDS = 15;
+export const LEVEL_ERROR_DETAILS = 15;
+
 /** The levels in a member's status. */
 export interface ApiStatus {
   /** The cluster's level, as far as the member has applied the log. */

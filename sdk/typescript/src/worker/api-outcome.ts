@@ -56,7 +56,7 @@ function contentSize(outcome: Outcome): number {
     case "completed":
       return outcome.bytes.length * BASE64_GROWTH;
     case "failed":
-      return MAX_MESSAGE;
+      return MAX_MESSAGE + (outcome.detail?.length ?? 0) * BASE64_GROWTH;
     case "suspended":
       return outcome.entries.length * ENTRY_SIZE;
     case "snoozed":
@@ -73,6 +73,7 @@ function setFailure(target: ApiOutcome, failure: Failure): void {
     return;
   }
   target.failed = { message, permanent: failure.permanent, retry_after_seconds: failure.retryAfter / 1000 };
+  if (failure.detail) target.failed.detail = base64(failure.detail);
 }
 
 function base64(bytes: Uint8Array): string {

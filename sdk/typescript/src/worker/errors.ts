@@ -21,7 +21,7 @@ export function disclosing<E extends Error>(error: E, text: string = error.messa
 /**
  * Throw it if a retry is pointless: the task becomes a dead letter.
  *
- * A worker with payload keys stores most errors as their class. A string that is passed to `Permanent` or `RetryAfter` is stored as it
+ * A worker with payload keys encrypts the text of most errors. A string that is passed to `Permanent` or `RetryAfter` is stored as it
  * is, unencrypted.
  */
 export class Permanent extends Error {

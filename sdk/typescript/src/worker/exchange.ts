@@ -21,7 +21,7 @@ export interface ApiOutcome {
   // Exactly one of these is set.
   /** The handler's result, in base64. */
   completed?: string;
-  failed?: { message: string; permanent: boolean; retry_after_seconds: number };
+  failed?: { message: string; detail?: string; permanent: boolean; retry_after_seconds: number };
   /** Postpones the task without counting the attempt. */
   snoozed_seconds?: number;
   /** Requeues the task at once without counting the attempt. */

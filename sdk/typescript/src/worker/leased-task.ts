@@ -30,6 +30,8 @@ export interface LeasedTask extends Terms {
   max_worker_deaths?: number;
   /** The task has been leased before. */
   redelivered?: boolean;
+  /** The cluster's feature level when it granted the lease. */
+  feature_level?: number;
   related?: {
     parents?: ApiParent[];
     failure?: { kind?: string } | null;
@@ -68,6 +70,11 @@ interface Stored {
 }
 
 type Writable<T> = { -readonly [K in keyof T]: T[K] };
+
+/** Reports whether the cluster that granted a lease takes the fields of a feature level. */
+export function leaseHasLevel({ feature_level = 0 }: LeasedTask, level: number): boolean {
+  return feature_level >= level;
+}
 
 /** Decodes a leased task for its handler. */
 export async function runningTask(

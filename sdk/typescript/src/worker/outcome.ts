@@ -19,6 +19,8 @@ export interface Failure {
   error: unknown;
   /** What the servers store. */
   message: string;
+  /** The encrypted text of the error, if `message` conceals it; see disclosure.ts. */
+  detail?: Uint8Array | undefined;
   /** The task becomes a dead letter, even if it has attempts left. */
   permanent: boolean;
   /** It counts as a death of the worker. */

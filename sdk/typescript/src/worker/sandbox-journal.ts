@@ -1,8 +1,9 @@
 // A sandboxed handler's journal. The steps run in the sandbox, and the worker, which has the keys and the connections, stores them.
 
+import type { Named } from "../aliases.js";
 import { performance } from "../clock.js";
 import { PLAIN } from "../codec.js";
-import { encodeTask } from "../enqueue/encode.js";
+import { type Encoding, encodeTask } from "../enqueue/encode.js";
 import { type ErrorCode, messageOf, RowlockError } from "../errors.js";
 import type { TaskOptions } from "../options.js";
 import { mergeOptions } from "../options.js";
@@ -22,7 +23,7 @@ type Call =
   | { write: Write }
   | { open: Entry }
   | { warn: Parameters<JournalStore["warn"]> }
-  | { child: { kind: string; payload: Encoded; options: TaskOptions } };
+  | { child: Named & { payload: Encoded; options: TaskOptions } };
 
 export interface JournalRequest {
   id: number;
@@ -97,12 +98,19 @@ export class SandboxStore implements JournalStore {
   }
 
   async encodeChild(child: NewTask): Promise<object> {
-    const encoding = { codec: PLAIN, strictValues: this.strictValues, warn: this.warn.bind(this), middleware: [] };
-    const { kind } = child.type;
+    // This encoding only checks the child. The worker encodes it for the servers.
+    const encoding: Encoding = {
+      codec: PLAIN,
+      strictValues: this.strictValues,
+      warn: this.warn.bind(this),
+      middleware: [],
+      hasLevel: () => false,
+    };
+    const { kind, aliases } = child.type;
     const payload = snapshotArguments(encoding, child.payload, `the payload of kind ${JSON.stringify(kind)}`);
     const options = structuredClone(mergeOptions(child.type.options, child.options));
     await encodeTask(encoding, child); // applies the schema, which cannot be sent
-    return this.#call({ child: { kind, payload, options } });
+    return this.#call({ child: { kind, aliases, payload, options } });
   }
 
   receive(response: JournalResponse): void {
@@ -139,8 +147,8 @@ export async function serveJournal(store: JournalStore, { id, call }: JournalReq
     }
     if ("open" in call) return { id, value: await store.open(call.open) };
     if ("warn" in call) return { id, value: store.warn(...call.warn) };
-    const { kind, payload, options } = call.child;
-    return { id, value: await store.encodeChild(task<unknown>(kind).of(decodePayload(payload), options)) };
+    const { kind, aliases, payload, options } = call.child;
+    return { id, value: await store.encodeChild(task<unknown>(kind, { aliases }).of(decodePayload(payload), options)) };
   } catch (e) {
     const { code, reason } = RowlockError.is(e) ? e : { code: "internal" as const, reason: undefined };
     return { id, error: { code, message: messageOf(e), reason, retryDelay: retryDelayOf(e) } };
