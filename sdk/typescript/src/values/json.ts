@@ -1,11 +1,7 @@
 import { TextDecoder, types } from "node:util";
 import { messageOf, RowlockError } from "../errors.js";
+import { parseJson } from "./parse.js";
 
-// Only text that might hold an integer beyond 2^53 needs a reviver, which makes JSON.parse many times slower. The second pattern is the
-// slower one, and excludes fractions, strings of digits and times in microseconds.
-const LONG_DIGITS = /\d{16}/;
-const LARGE_INTEGER = /(?<![\d."])(?:9\d{15}|\d{17})/;
-const INTEGER = /^-?\d+$/;
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 /** Reports whether JSON.stringify would write a number that parseJson reads as another value. */
@@ -104,15 +100,6 @@ function checkLoss(key: string, value: unknown): void {
     if (types.isSet(value) && value.size > 0) found = "a Set";
   }
   if (found) throw new TypeError(`${key ? JSON.stringify(key) : "it"} is ${found}`);
-}
-
-/** Like JSON.parse, but returns a bigint for an integer that a `number` cannot hold exactly. */
-export function parseJson(text: string): unknown {
-  if (!LONG_DIGITS.test(text) || !LARGE_INTEGER.test(text)) return JSON.parse(text);
-  return JSON.parse(text, (_key, value, { source }) => {
-    const isRounded = typeof value === "number" && !Number.isSafeInteger(value) && INTEGER.test(source as string);
-    return isRounded ? BigInt(source as string) : value;
-  });
 }
 
 type Primitive = string | number | boolean | null | undefined;
