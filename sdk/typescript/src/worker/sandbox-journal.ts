@@ -1,5 +1,6 @@
 // A sandboxed handler's journal. The steps run in the sandbox, and the worker, which has the keys and the connections, stores them.
 
+import { randomUUID } from "node:crypto";
 import type { Named } from "../aliases.js";
 import { performance } from "../clock.js";
 import { PLAIN } from "../codec.js";
@@ -17,21 +18,29 @@ import { RetryAfter, type StopCause } from "./errors.js";
 import type { LeasedTask } from "./leased-task.js";
 import { stoppedBy } from "./surroundings.js";
 
+/** A child as a sandbox sends it. Its schemas cannot be sent, so the sandbox has applied them. */
+interface Child extends Named {
+  payload: Encoded;
+  options: TaskOptions;
+}
+
+/** A call of a method of `JournalStore`. */
 type Call =
-  | { load: true }
-  | { step: true }
-  | { write: Write }
-  | { open: Entry }
-  | { warn: Parameters<JournalStore["warn"]> }
-  | { child: Named & { payload: Encoded; options: TaskOptions } };
+  | { method: "load" }
+  | { method: "noteStep" }
+  | { method: "write"; write: Write }
+  | { method: "open"; entry: Entry }
+  | { method: "warn"; args: Parameters<JournalStore["warn"]> }
+  | { method: "encodeChild"; child: Child };
 
 export interface JournalRequest {
-  id: number;
+  /** It is unique among the tasks of a process, because a response can arrive after its task has ended. */
+  id: string;
   call: Call;
 }
 
 export interface JournalResponse {
-  id: number;
+  id: string;
   value?: unknown;
   /** The store's value after a write. */
   isLastAttempt?: boolean;
@@ -50,15 +59,15 @@ export function journalData({ terms, strictValues, isLastAttempt, deadline }: Jo
   return { terms: data, strictValues, isLastAttempt, timeLeft: deadline - performance.now() };
 }
 
-let lastId = 0;
-
-/** The sandbox's side. */
+/** The sandbox's side. `JournalStore` documents its public members. */
 export class SandboxStore implements JournalStore {
   readonly terms: Terms;
   readonly deadline: number;
   readonly strictValues: boolean | undefined;
   isLastAttempt: boolean;
-  readonly #calls = new Map<number, (response: JournalResponse) => void>();
+  readonly #calls = new Map<string, (response: JournalResponse) => void>();
+  readonly #idPrefix = randomUUID();
+  #requests = 0;
   #hasStartedStep = false;
 
   constructor(
@@ -76,25 +85,25 @@ export class SandboxStore implements JournalStore {
     return stoppedBy(this.signal);
   }
 
-  warn(...warn: Parameters<JournalStore["warn"]>): void {
-    this.send({ id: ++lastId, call: { warn } });
+  warn(...args: Parameters<JournalStore["warn"]>): void {
+    this.send({ id: this.#nextId(), call: { method: "warn", args } });
   }
 
   load(): Promise<Page> {
-    return this.#call({ load: true });
+    return this.#call({ method: "load" });
   }
 
   noteStep(): void {
-    if (!this.#hasStartedStep) this.send({ id: ++lastId, call: { step: true } });
+    if (!this.#hasStartedStep) this.send({ id: this.#nextId(), call: { method: "noteStep" } });
     this.#hasStartedStep = true;
   }
 
   write(write: Write): Promise<Written> {
-    return this.#call({ write });
+    return this.#call({ method: "write", write });
   }
 
   open(entry: Entry): Promise<Uint8Array> {
-    return this.#call({ open: entry });
+    return this.#call({ method: "open", entry });
   }
 
   async encodeChild(child: NewTask): Promise<object> {
@@ -109,8 +118,8 @@ export class SandboxStore implements JournalStore {
     const { kind, aliases } = child.type;
     const payload = snapshotArguments(encoding, child.payload, `the payload of kind ${JSON.stringify(kind)}`);
     const options = structuredClone(mergeOptions(child.type.options, child.options));
-    await encodeTask(encoding, child); // applies the schema, which cannot be sent
-    return this.#call({ child: { kind, aliases, payload, options } });
+    await encodeTask(encoding, child); // applies the schema
+    return this.#call({ method: "encodeChild", child: { kind, aliases, payload, options } });
   }
 
   receive(response: JournalResponse): void {
@@ -121,9 +130,14 @@ export class SandboxStore implements JournalStore {
     this.#calls.delete(response.id);
   }
 
+  #nextId(): string {
+    this.#requests++;
+    return `${this.#idPrefix}/${this.#requests}`;
+  }
+
   #call<T>(call: Call): Promise<T> {
     return new Promise((resolve, reject) => {
-      const id = ++lastId;
+      const id = this.#nextId();
       this.#calls.set(id, ({ value, error }) => (error ? reject(restore(error)) : resolve(value as T)));
       this.send({ id, call });
     });
@@ -139,19 +153,31 @@ function restore({ code, message, reason, retryDelay }: NonNullable<JournalRespo
 /** The worker's side. It never rejects. */
 export async function serveJournal(store: JournalStore, { id, call }: JournalRequest): Promise<JournalResponse> {
   try {
-    if ("load" in call) return { id, value: await loadOpened(store) };
-    if ("step" in call) return { id, value: store.noteStep() };
-    if ("write" in call) {
-      const value = await store.write(call.write);
-      return { id, value, isLastAttempt: store.isLastAttempt };
+    const value = await perform(store, call);
+    return call.method === "write" ? { id, value, isLastAttempt: store.isLastAttempt } : { id, value };
+  } catch (error) {
+    const { code, reason } = RowlockError.is(error) ? error : { code: "internal" as const, reason: undefined };
+    return { id, error: { code, message: messageOf(error), reason, retryDelay: retryDelayOf(error) } };
+  }
+}
+
+function perform(store: JournalStore, call: Call): unknown {
+  switch (call.method) {
+    case "load":
+      return loadOpened(store);
+    case "noteStep":
+      return store.noteStep();
+    case "write":
+      return store.write(call.write);
+    case "open":
+      return store.open(call.entry);
+    case "warn":
+      return store.warn(...call.args);
+    case "encodeChild": {
+      const { kind, aliases, payload, options } = call.child;
+      const type = task<unknown>(kind, { aliases });
+      return store.encodeChild(type.of(decodePayload(payload), options));
     }
-    if ("open" in call) return { id, value: await store.open(call.open) };
-    if ("warn" in call) return { id, value: store.warn(...call.warn) };
-    const { kind, aliases, payload, options } = call.child;
-    return { id, value: await store.encodeChild(task<unknown>(kind, { aliases }).of(decodePayload(payload), options)) };
-  } catch (e) {
-    const { code, reason } = RowlockError.is(e) ? e : { code: "internal" as const, reason: undefined };
-    return { id, error: { code, message: messageOf(e), reason, retryDelay: retryDelayOf(e) } };
   }
 }
 

@@ -9,7 +9,7 @@ import { optionCheck } from "../unknown-options.js";
 import { integer } from "./config.js";
 import { loadModule } from "./load-module.js";
 import type { RunningTask } from "./running.js";
-import { findHandler, SANDBOX } from "./sandbox-module.js";
+import { findHandler, type HandlerLocation, SANDBOX } from "./sandbox-module.js";
 
 /** Limits and settings of the processes that run a sandboxed handler. */
 export interface SandboxOptions {
@@ -23,11 +23,8 @@ export interface SandboxOptions {
   env?: Readonly<Record<string, string>> | undefined;
 }
 
-export interface SandboxSpec extends SandboxOptions {
-  module: string;
-  kind: string;
-  needsSchemas: boolean;
-}
+/** What `sandboxed` was given. */
+export interface SandboxSpec extends SandboxOptions, HandlerLocation {}
 
 const checkOptions = optionCheck<SandboxOptions>("sandboxed", {
   maxTasks: true,
