@@ -180,7 +180,7 @@ const REASONS: Record<string, ErrorCode> = {
 };
 
 /** The gRPC status codes of errors. */
-const Grpc = {
+export const Grpc = {
   CANCELLED: 1,
   INVALID_ARGUMENT: 3,
   DEADLINE_EXCEEDED: 4,

@@ -1,14 +1,15 @@
 // The servers' rules for a valid task, which the outbox and the test client apply without a server. Tests compare them with a server's.
 
 import { MAX_SECONDS } from "./duration.js";
-import { errorOf } from "./errors.js";
+import { errorOf, Grpc } from "./errors.js";
 import type { ApiBackoff } from "./options.js";
 
 /** A condition under which the servers refuse a request, and their message. */
 export type Rule = [isBroken: unknown, message: string];
 
 export function enforce(rules: Rule[]): void {
-  for (const [isBroken, message] of rules) if (isBroken) throw errorOf({ code: 3, message, reason: "invalid" });
+  for (const [isBroken, message] of rules)
+    if (isBroken) throw errorOf({ code: Grpc.INVALID_ARGUMENT, message, reason: "invalid" });
 }
 
 export function nameRule(what: "queue" | "schedule", name: string): Rule {

@@ -1,4 +1,4 @@
-import { errorOf, RowlockError } from "../errors.js";
+import { errorOf, Grpc, RowlockError } from "../errors.js";
 import { hasEnded } from "../info.js";
 import {
   isBackoff,
@@ -68,7 +68,8 @@ interface State {
 const PROMPT_RESUMES = 10;
 
 const isFinished = (t: Stored): boolean => t.state === "completed" || t.state === "cancelled";
-const refuse = (message: string, reason: string): RowlockError => errorOf({ code: 9, message, reason });
+const refuse = (message: string, reason: string): RowlockError =>
+  errorOf({ code: Grpc.FAILED_PRECONDITION, message, reason });
 
 /** The journals of the test client's tasks. */
 export class Journals {
@@ -305,7 +306,7 @@ export class Journals {
     const { journal } = state;
     if (t.state === "running") throw refuse(`task ${t.id} is running`, "wrong_state");
     const named = journal.items.find((e) => e.name === name && e.kind !== "message");
-    if (!named) throw errorOf({ code: 5, message: `task ${t.id} has no step ${JSON.stringify(name)}` });
+    if (!named) throw errorOf({ code: Grpc.NOT_FOUND, message: `task ${t.id} has no step ${JSON.stringify(name)}` });
     if (!keepSignals && hasLaterSignal(journal, name))
       throw refuse(
         `task ${t.id} received a signal after ${JSON.stringify(name)}: pass signals to keep or discard it`,

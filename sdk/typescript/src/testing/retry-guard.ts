@@ -1,5 +1,5 @@
 // The servers' retry guard, for the test client.
-import { errorOf } from "../errors.js";
+import { errorOf, Grpc } from "../errors.js";
 import { hasEnded } from "../info.js";
 import type { Stored } from "./records.js";
 
@@ -27,7 +27,7 @@ export function guardRetry(
 ): void {
   const refuse = (reason: string, why: string, override = "keep_dependencies"): Error =>
     errorOf({
-      code: reason === "unique_taken" ? 6 : 9,
+      code: reason === "unique_taken" ? Grpc.ALREADY_EXISTS : Grpc.FAILED_PRECONDITION,
       reason,
       message: `task ${t.id} is ${t.state}: ${why}: retry it with ${override}=false`,
     });

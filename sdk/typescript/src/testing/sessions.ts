@@ -1,10 +1,12 @@
 import { sleep } from "../duration.js";
-import { errorOf } from "../errors.js";
+import { Grpc } from "../errors.js";
 import type { ApiOutcome } from "../worker/exchange.js";
 import type { HeartbeatListener, SessionHeartbeats } from "../worker/heartbeats.js";
 import type { LeasedTask } from "../worker/leased-task.js";
 import type { Outcome } from "../worker/outcome.js";
 import type { Stored } from "./records.js";
+import { notFound } from "./refusals.js";
+import type { Route } from "./router.js";
 
 /** A task that has started. The controller is aborted if it is cancelled. */
 export interface Started {
@@ -19,12 +21,12 @@ export interface SessionHost {
   settle(t: Stored, outcome: Outcome): void;
 }
 
-export interface ApiWorker {
+interface ApiWorker {
   queues: { queue: string; max_running?: number }[];
   kinds: string[];
 }
 
-export interface ApiExchange {
+interface ApiExchange {
   outcomes?: ApiOutcome[];
   max_tasks?: number;
   wait_seconds?: number;
@@ -39,33 +41,44 @@ interface Session {
 
 /** A long poll looks for tasks this often, in milliseconds. Nothing announces that a test has moved a fake clock. */
 const POLL_INTERVAL = 5;
-const STALE = { code: 9, message: "the lease is lost", reason: "stale_token" };
+const STALE = { code: Grpc.FAILED_PRECONDITION, message: "the lease is lost", reason: "stale_token" };
 
 /** The sessions of the workers that run on a test client. They never expire. */
 export class Sessions {
+  readonly routes: Route[] = [
+    { pattern: "POST /sessions", fields: "worker", answer: ({ body }) => this.#open(body.worker as ApiWorker) },
+    { pattern: "DELETE /sessions/*", answer: ({ name }) => this.#close(name) },
+    {
+      pattern: "POST /sessions/*:exchange",
+      fields: "started outcomes max_tasks wait_seconds",
+      answer: ({ name, body, signal }) => this.#exchange(name, body, signal),
+    },
+    { pattern: "GET /workers/*", answer: ({ name }) => this.#describe(name) },
+  ];
+
   readonly #sessions = new Map<string, Session>();
   #last = 0;
 
   constructor(private readonly host: SessionHost) {}
 
-  open(worker: ApiWorker): object {
+  #open(worker: ApiWorker): object {
     const session_id = String(++this.#last);
     this.#sessions.set(session_id, { worker, leases: new Map() });
     return { session_id, ttl_seconds: 30 };
   }
 
-  close(id: string): object {
+  #close(id: string): object {
     for (const t of this.#session(id).leases.values()) this.host.settle(t, { kind: "released" });
     this.#sessions.delete(id);
     return {};
   }
 
-  describe(id: string): object {
+  #describe(id: string): object {
     const session = this.#session(id);
     return { worker: { running: session.leases.size }, has_backlog: this.#next(session) !== undefined };
   }
 
-  async exchange(id: string, request: ApiExchange, signal: AbortSignal | undefined): Promise<object> {
+  async #exchange(id: string, request: ApiExchange, signal: AbortSignal | undefined): Promise<object> {
     const { outcomes = [], max_tasks = 0, wait_seconds } = request;
     const session = this.#session(id);
     const refused: object[] = [];
@@ -122,7 +135,7 @@ export class Sessions {
 
   #session(id: string): Session {
     const session = this.#sessions.get(id);
-    if (!session) throw errorOf({ code: 5, message: `there is no session ${id}`, reason: "unknown_session" });
+    if (!session) throw notFound(`there is no session ${id}`, "unknown_session");
     return session;
   }
 }

@@ -1,4 +1,4 @@
-import { errorOf } from "../errors.js";
+import { errorOf, Grpc } from "../errors.js";
 import { type Entry, isBackoff, RETRY_SUFFIX, type StepKind, type StepState } from "../steps/store.js";
 
 /** A signal or message that a task has accepted. */
@@ -150,7 +150,11 @@ export class TaskJournal {
 
   add(kind: StepKind, name: string, seconds = 0): Item {
     if (this.items.length >= MAX_ENTRIES) {
-      throw errorOf({ code: 9, message: `the journal has ${MAX_ENTRIES} entries`, reason: "journal_full" });
+      throw errorOf({
+        code: Grpc.FAILED_PRECONDITION,
+        message: `the journal has ${MAX_ENTRIES} entries`,
+        reason: "journal_full",
+      });
     }
     const item: Item = { number: ++this.last, kind, name, state: "pending", started_at: this.#time(seconds) };
     item.begun = this.#order;
@@ -188,7 +192,11 @@ export class TaskJournal {
   /** Accepts a signal or message. Call `settle` afterwards. */
   accept(kind: "signal" | "message", mailbox: string, message: Omit<Message, "order">): void {
     if (this.#open.filter((e) => e.kind === "message").length >= MAX_MESSAGES) {
-      throw errorOf({ code: 8, message: `the task has ${MAX_MESSAGES} unreceived messages`, reason: "mailbox_full" });
+      throw errorOf({
+        code: Grpc.RESOURCE_EXHAUSTED,
+        message: `the task has ${MAX_MESSAGES} unreceived messages`,
+        reason: "mailbox_full",
+      });
     }
     this.#store(kind, mailbox, { ...message, order: ++this.#order });
     if (message.id) this.messageIds = [...this.messageIds.slice(1 - MAX_MESSAGES), message.id];
