@@ -78,7 +78,9 @@ export class Delivery {
     }
     for (const result of results) this.#receipts.push(receiptOf(result));
     this.#isAnyAccepted = true;
-    this.#bounds = { ...this.#bounds, since: undefined }; // an outage is over, so the next request has the whole time limit
+
+    // An outage is over, so the next request has the whole time limit.
+    if (this.#bounds.since !== undefined) this.#bounds = { ...this.#bounds, since: undefined };
   }
 
   #refused(chunk: Chunk, error: RowlockError): void {

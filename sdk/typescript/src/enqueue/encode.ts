@@ -55,7 +55,10 @@ export async function encodeTask(encoding: Encoding, given: NewTask, call: CallO
   const what = `the payload of kind ${JSON.stringify(type.kind)}`;
   const copy = snapshotArguments(encoding, payload, what);
   if (type.payload) await validateCopy(type.payload, copy, what);
-  if (copy.bytes.length > 0) task.payload = await seal(encoding, type.kind, copy.bytes);
+  if (copy.bytes.length > 0) {
+    const sealed = seal(encoding, type.kind, copy.bytes);
+    task.payload = typeof sealed === "string" ? sealed : await sealed;
+  }
   if (copy.hints) {
     const sealedHints = await sealHints(encoding.codec, copy.hints, task.payload ?? "");
     task.labels = { ...task.labels, ...hintLabels(copy.hints, what, task.labels, sealedHints) };
@@ -121,7 +124,7 @@ export function encodeReplacement(
   encoding: Encoding,
   { kind, hints }: { kind: string; hints: Hints | undefined },
   next: Encoded,
-): Promise<string> {
+): string | Promise<string> {
   const asStored = decodePayload({ bytes: next.bytes, hints });
   if (isDeepStrictEqual(asStored, decodePayload(next))) return seal(encoding, kind, next.bytes);
 
@@ -129,13 +132,17 @@ export function encodeReplacement(
   throw new RowlockError("invalid", `a corrected payload of kind ${JSON.stringify(kind)} ${rule}`);
 }
 
-/** Applies the codec and returns base64. */
-async function seal({ codec, template }: Encoding, kind: string, plain: Uint8Array): Promise<string> {
+/** Applies the codec and returns base64. It is a promise only if the codec is asynchronous, which saves most tasks that cost. */
+function seal({ codec, template }: Encoding, kind: string, plain: Uint8Array): string | Promise<string> {
   if (plain.length === 0) return "";
 
-  const sealed = Buffer.from(await codec.encode(payloadSubject(kind), plain));
-  if (template) checkPlaceholders(plain, sealed);
-  return sealed.toString("base64");
+  const finish = (encoded: Uint8Array): string => {
+    const sealed = Buffer.isBuffer(encoded) ? encoded : Buffer.from(encoded);
+    if (template) checkPlaceholders(plain, sealed);
+    return sealed.toString("base64");
+  };
+  const encoded = codec.encode(payloadSubject(kind), plain);
+  return encoded instanceof Uint8Array ? finish(encoded) : Promise.resolve(encoded).then(finish);
 }
 
 /** Throws if the codec has hidden a placeholder from the server. */

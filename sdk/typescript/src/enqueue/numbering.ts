@@ -35,7 +35,7 @@ export class Numbering {
   constructor(private readonly link: Caller) {}
 
   /** Sends a JSON list of tasks. `requestId` is the caller's, if it has given one. */
-  async enqueue<T>(tasks: string, requestId: string | undefined, bounds: Bounds): Promise<T> {
+  enqueue<T>(tasks: string, requestId: string | undefined, bounds: Bounds): Promise<T> {
     if (requestId !== undefined) return this.#sendWithId(requestId, tasks, bounds);
 
     const { token } = bounds;
@@ -44,19 +44,19 @@ export class Numbering {
 
     // Concurrent requests do not wait for the session: they use request IDs.
     const needsSession = this.#streak.requests > MAX_WITHOUT_SESSION && !this.#sessionOf(token);
-    if (needsSession && !this.#isOpening) await this.#open(bounds);
-
-    const session = this.#sessionOf(token);
-    const response = session && (await this.#sendInSession<T>(session, tasks, bounds));
-    return response ?? this.#sendWithId(randomUUID(), tasks, bounds);
+    if (needsSession && !this.#isOpening) return this.#open(bounds).then(() => this.#sendNumbered(tasks, bounds));
+    return this.#sendNumbered(tasks, bounds);
   }
 
   #sessionOf(token: string | undefined): Session | undefined {
     return this.#session?.token === token ? this.#session : undefined;
   }
 
-  /** Returns undefined if the servers have forgotten the session. Nothing was applied then, or the code would be `unknown_outcome`. */
-  async #sendInSession<T>(session: Session, tasks: string, bounds: Bounds): Promise<T | undefined> {
+  /** Sends a request in the session of its token, or with a random ID if there is none. */
+  async #sendNumbered<T>(tasks: string, bounds: Bounds): Promise<T> {
+    const session = this.#sessionOf(bounds.token);
+    if (!session) return this.#sendWithId(randomUUID(), tasks, bounds);
+
     session.last++;
     const sequence = session.last;
     session.unacked.add(sequence);
@@ -66,8 +66,10 @@ export class Numbering {
       return await this.#send<T>(identity, tasks, bounds);
     } catch (error) {
       if (!RowlockError.is(error, "state") || !isForgotten(error)) throw error;
+
+      // Nothing was applied, or the code would be unknown_outcome.
       if (this.#session === session) this.#session = undefined;
-      return undefined;
+      return this.#sendWithId(randomUUID(), tasks, bounds);
     } finally {
       session.unacked.delete(sequence);
     }

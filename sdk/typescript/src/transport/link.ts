@@ -37,9 +37,31 @@ export class Link implements Caller {
   }
 
   async call<T>(call: Call): Promise<T> {
+    const { method, signal, wait, requires = BASELINE } = call;
+    const path = target(call.path);
+    const body = encode(call);
     const retries = new Retries(call, this.patience, this.#failover.members.length);
     try {
-      return (await this.#repeat(call, retries)) as T;
+      for (;;) {
+        const member = this.#failover.current;
+        const timeout = retries.begin();
+        const given = call.token ?? currentToken(this.connection);
+        const token = given instanceof Promise ? await given : given;
+        this.#checkOpen(signal);
+
+        const request = { method, path, token, body, timeout, wait, signal, isUrgent: retries.isUrgent };
+        const refusal = this.level < requires.level ? await this.#checkLevel(member, requires, request) : undefined;
+        const result = refusal ?? (await attempt(member, request));
+        if (!(result instanceof Failure)) {
+          this.#failover.reached(member);
+          this.level = Math.max(this.level, requires.level);
+          return result as T;
+        }
+
+        retries.failed(member, result);
+        this.#checkOpen(signal);
+        await this.#prepareRetry(retries, this.#failover.failed(member, result), token);
+      }
     } catch (error) {
       throw retries.finalError(error as RowlockError);
     }
@@ -71,39 +93,6 @@ export class Link implements Caller {
   close(): void {
     this.#closing.abort();
     for (const member of this.#failover.members) member.close();
-  }
-
-  /** Makes attempts until one succeeds, or throws the error of the last. */
-  async #repeat(call: Call, retries: Retries): Promise<object> {
-    const { method, signal, wait, requires = BASELINE } = call;
-    const path = target(call.path);
-    const body = encode(call);
-    for (;;) {
-      const member = this.#failover.current;
-      const timeout = retries.begin();
-      const given = call.token ?? currentToken(this.connection);
-      const token = given instanceof Promise ? await given : given;
-      this.#checkOpen(signal);
-
-      const request = { method, path, token, body, timeout, wait, signal, isUrgent: retries.isUrgent };
-      const refusal = this.level < requires.level ? await this.#checkLevel(member, requires, request) : undefined;
-      const result = refusal ?? (await attempt(member, request));
-      if (!(result instanceof Failure)) {
-        this.#failover.reached(member);
-        this.level = Math.max(this.level, requires.level);
-        return result;
-      }
-
-      retries.failed(member, result);
-      this.#checkOpen(signal);
-      const failure = this.#failover.failed(member, result);
-      const mayRenew = failure.error.reason === "unauthenticated" && call.token === undefined;
-      if (mayRenew && (await this.#hasNewToken(token, retries))) {
-        retries.renewToken();
-      } else {
-        await this.#backOff(failure, retries, signal);
-      }
-    }
   }
 
   /** Yields the events of a stream, and returns the failure that ends it, if any. */
@@ -152,14 +141,24 @@ export class Link implements Caller {
     }
   }
 
-  /** Waits until the next attempt is due, the call is aborted or the link is closed. It throws if there will be no attempt. */
-  async #backOff(failure: Failure, retries: Retries, signal: AbortSignal | undefined): Promise<void> {
-    if (!retries.mayRepeat(failure)) throw failure.error;
-    this.#failover.logOutage(failure.error, retries.retryFor);
+  /** Returns when the next attempt is due, or throws the failure's error if there will be none. `token` is that of the failed attempt. */
+  async #prepareRetry(retries: Retries, failure: Failure, token: string | undefined): Promise<void> {
+    const { error } = failure;
+    const mayRenew = error.reason === "unauthenticated" && retries.call.token === undefined;
+    if (mayRenew && (await this.#hasNewToken(token, retries))) {
+      retries.renewToken();
+      return;
+    }
 
+    if (!retries.mayRepeat(failure)) throw error;
+    this.#failover.logOutage(error, retries.retryFor);
     const pause = retries.pauseAfter(failure);
-    if (pause > retries.remaining) throw failure.error;
+    if (pause > retries.remaining) throw error;
+    await this.#sleep(pause, retries.call.signal);
+  }
 
+  /** Sleeps until the time has passed, the call is aborted or the link is closed. */
+  async #sleep(pause: number, signal: AbortSignal | undefined): Promise<void> {
     // AbortSignal.any throws for the signal of a polyfill.
     const interrupted = new AbortController();
     const forgetCall = onAbort(signal, () => interrupted.abort());

@@ -42,7 +42,7 @@ export class Retries {
   readonly #misconfigured = new Set<Member>();
 
   constructor(
-    private readonly call: Call,
+    readonly call: Call,
     private readonly patience: Patience,
     /** The number of addresses. */
     private readonly members: number,
