@@ -10,8 +10,9 @@ mock.timers.enable({ apis: ["setTimeout"] });
 syncBuiltinESMExports();
 const { combine, Permanent, RetryAfter, Snooze, Stopped } = await import("@rowlock/sdk");
 const internal = (path: string) => import(new URL(`../dist/esm/${path}.js`, import.meta.url).href);
-const { asCurrent, connect } = await internal("worker/running");
-const { failed } = await internal("worker/outcome");
+const { asCurrent } = await internal("worker/running");
+const { connect } = await internal("worker/surroundings");
+const { outcomeOf } = await internal("worker/outcome");
 let now = 0;
 (await internal("clock")).performance.now = () => now;
 
@@ -51,7 +52,7 @@ const ERRORS: Record<string, Error> = {
 
 function describeError(error: unknown): string {
   if (error instanceof Stopped) return "stopped";
-  const outcome = failed(error);
+  const outcome = outcomeOf(error);
   if (outcome.kind === "snoozed") return `snoozed ${outcome.delay / 1000}`;
   if (outcome.permanent) return "permanent";
   return outcome.retryAfter ? `retry after ${outcome.retryAfter / 1000}` : "failed";
