@@ -146,7 +146,7 @@ async function start(
   if (config.worker) {
     const worker = await config.worker(client);
     if (typeof worker?.run !== "function") throw new TypeError("the worker option must return client.worker(…)");
-    const { client: own } = worker as unknown as { client: Client };
+    const own = worker.client as Client;
     if (own !== client) undo.push(hold(own).connect(url));
     let failure: Error | undefined;
     worker.run().catch((e: Error) => {

@@ -37,7 +37,8 @@ const SCHEDULES_PAUSE = 1_000;
 
 /** Leases tasks and runs their handlers. */
 export class Worker extends EventEmitter<WorkerEvents> {
-  readonly #client: WorkerClient;
+  /** @internal `useServer` sends it to the test's server. */
+  readonly client: WorkerClient;
   readonly #settings: Settings;
   readonly #board = new LeaseBoard();
   readonly #pulse = new Pulse(this.#board);
@@ -66,7 +67,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     const settings = settingsOf(config, handlers.served);
     const warn = (message: string): void => this.#warn(message);
 
-    this.#client = client;
+    this.client = client;
     this.#settings = settings;
     this.#reporter = new Reporter(this as EventEmitter, client);
     this.#executor = new Executor({ client, handlers, settings, listener: this.#reporter });
@@ -161,8 +162,8 @@ export class Worker extends EventEmitter<WorkerEvents> {
     undo.defer(onAbort(signal, () => void this.stop()));
     undo.defer(this.#pulse.start());
     if (this.#settings.captureConsole) undo.defer(captureConsole());
-    this.#client.workers.add(this);
-    undo.defer(() => this.#client.workers.delete(this));
+    this.client.workers.add(this);
+    undo.defer(() => this.client.workers.delete(this));
     try {
       const checks = { live: () => this.#whyUnhealthy(), ready: () => this.#whyUnready() };
       if (health) undo.defer(await serveHealth(health, checks));
@@ -213,7 +214,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     const { signal } = this.#ending;
     for (;;) {
       try {
-        await this.#client.schedules.sync(schedules, { signal });
+        await this.client.schedules.sync(schedules, { signal });
         return;
       } catch (error) {
         if (!isOutage(error)) throw error;
@@ -224,7 +225,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
 
   #sessionOwner(): SessionOwner {
     return {
-      client: this.#client,
+      client: this.client,
       settings: this.#settings,
       board: this.#board,
       room: (session, isPoll) => this.#dispatcher.room(session, isPoll),
@@ -256,7 +257,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
   }
 
   async #finishWhenEmpty(session: Session): Promise<void> {
-    const isEmpty = await awaitEmpty(this.#client, session, this.#ending.signal);
+    const isEmpty = await awaitEmpty(this.client, session, this.#ending.signal);
     if (isEmpty) this.#finish("empty");
   }
 
@@ -309,10 +310,10 @@ export class Worker extends EventEmitter<WorkerEvents> {
   }
 
   #info(message: string): void {
-    this.#client.link.logger.info(`rowlock: ${message}`);
+    this.client.link.logger.info(`rowlock: ${message}`);
   }
 
   #warn(message: string): void {
-    this.#client.link.logger.warn(`rowlock: ${message}`);
+    this.client.link.logger.warn(`rowlock: ${message}`);
   }
 }
