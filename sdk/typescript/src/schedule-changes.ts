@@ -1,6 +1,6 @@
 // An update changes the server's own message, so that fields that this SDK does not know survive.
 import type { NewBatch } from "./batches.js";
-import { encodeTask } from "./encode.js";
+import { encodeTask } from "./enqueue/encode.js";
 import { RowlockError } from "./errors.js";
 import { apiOptions, checkTaskOptions, mergeOptions, type TaskOptions } from "./options.js";
 import {
@@ -136,7 +136,7 @@ function runOfMerged(stored: ApiTemplate, task: NewTask): Run {
   const { labels } = splitLabels(stored.labels); // the type hints describe the old payload
   return async (encoding) => {
     const encoded = await encodeTask(encoding, { ...task, options: { ...task.options, queue } });
-    return { task: merged({ ...stored, labels }, ["payload"], encoded) };
+    return { task: merged({ ...stored, labels }, ["payload", "former_kinds"], encoded) };
   };
 }
 

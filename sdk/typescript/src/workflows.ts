@@ -1,9 +1,10 @@
 import { fromApi, part, query, requiredPart } from "./api.js";
 import type { ApiClient } from "./api-client.js";
+import { type ApiTask, taskInfo } from "./api-task.js";
 import type { CallOptions } from "./call.js";
-import { type Encoding, encodeTask } from "./encode.js";
-import { type ApiTask, type TaskInfo, taskInfo } from "./info.js";
-import { withLease } from "./lease.js";
+import { type Encoding, encodeTask } from "./enqueue/encode.js";
+import { withLease } from "./enqueue/follow-ups.js";
+import type { TaskInfo } from "./info.js";
 import type { NewTask } from "./task.js";
 import { callOptions, checkNone, checkRequest, severalTasksCheck } from "./unknown-options.js";
 
@@ -50,7 +51,7 @@ export class Workflows {
     options: CallOptions = {},
   ): Promise<GraphReceipt<keyof G & string>> {
     checkEnqueue(options);
-    const tasks = await encodeGraph(this.client.encoding, graph);
+    const tasks = await encodeGraph(this.client.encoding, graph, options);
     type Answer = { workflow_id: string; task_ids: Record<keyof G & string, string> };
     const body = { name, tasks: tasks.map(withLease) };
     const answer = await this.client.change<Answer>("POST", "/workflows", body, callOptions(options));
@@ -71,7 +72,7 @@ export class Workflows {
       "GET",
       `/workflows/${part(id)}${query({ with_tasks: true })}`,
     );
-    return Promise.all(tasks.map((t) => taskInfo(this.client.codec, t, true)));
+    return Promise.all(tasks.map((t) => taskInfo(this.client.codec, t, { omitsValues: true })));
   }
 
   /** Iterates over all workflows, newest first. */
@@ -97,6 +98,10 @@ export class Workflows {
 }
 
 /** Converts a graph to the API's tasks. */
-export function encodeGraph(encoding: Encoding, graph: Graph): Promise<object[]> {
-  return Promise.all(Object.entries(graph).map(async ([ref, t]) => ({ ref, ...(await encodeTask(encoding, t)) })));
+export function encodeGraph(encoding: Encoding, graph: Graph, call?: CallOptions): Promise<object[]> {
+  const tasks = Object.entries(graph).map(async ([ref, task]) => ({
+    ref,
+    ...(await encodeTask(encoding, task, call)),
+  }));
+  return Promise.all(tasks);
 }
