@@ -64,8 +64,7 @@ func measureBase(ctx context.Context, s system, each time.Duration, f figures) e
 	return nil
 }
 
-// enqueue runs concurrent callers for the given time and returns the tasks per second. The time includes the last calls, because some
-// servers acknowledge many tasks at once.
+// enqueue runs concurrent callers for the given time, after a warm-up, and returns the tasks per second.
 func enqueue(ctx context.Context, s system, open opener, queue string, l *ledger, callers, batch int, each time.Duration) (float64, error) {
 	if err := s.declare(ctx, queue); err != nil {
 		return 0, err
@@ -75,9 +74,20 @@ func enqueue(ctx context.Context, s system, open opener, queue string, l *ledger
 		return 0, err
 	}
 	defer closeProducers(producers)
+
+	if err := warm(ctx, producers, l, batch, each/warmSteps); err != nil {
+		return 0, err
+	}
+	return produceFor(ctx, producers, l, batch, each)
+}
+
+// produceFor makes consecutive calls on each producer for the given time, and returns the tasks per second. The time includes the last
+// calls, because some servers acknowledge many tasks at once.
+func produceFor(ctx context.Context, producers []producer, l *ledger, batch int, length time.Duration) (float64, error) {
 	stop := make(chan struct{})
-	begin, before := time.Now(), l.acked.Load()
-	timer := time.AfterFunc(each, func() { close(stop) })
+	begin := time.Now()
+	before := l.acked.Load()
+	timer := time.AfterFunc(length, func() { close(stop) })
 	defer timer.Stop()
 	if err := produce(ctx, producers, l, batch, stop); err != nil {
 		return 0, err
@@ -85,7 +95,7 @@ func enqueue(ctx context.Context, s system, open opener, queue string, l *ledger
 	return float64(l.acked.Load()-before) / time.Since(begin).Seconds(), nil
 }
 
-// openProducers opens n producers and sends one task with each, so that handshakes and logins are not timed.
+// openProducers opens n producers and sends one task with each, which shows that it has logged in.
 func openProducers(ctx context.Context, open opener, queue string, l *ledger, n int) ([]producer, error) {
 	producers := make([]producer, n)
 	var group errgroup.Group
@@ -195,6 +205,9 @@ func produceAndConsume(ctx context.Context, s system, each time.Duration) (float
 			return err
 		}
 		defer closeProducers(producers)
+		if err := warm(ctx, producers, l, 1, each/warmSteps); err != nil {
+			return err
+		}
 		stop := make(chan struct{})
 		group, calls := errgroup.WithContext(ctx)
 		group.Go(func() error { return produce(calls, producers, l, 1, stop) })
