@@ -32,6 +32,7 @@ type producer struct {
 	idle        int        // waiting senders
 	sending     int        // senders with a request in flight
 	slow        int        // consecutive requests that took slowRequest or longer
+	shared      bool       // the last request had tasks of several calls, or others waited for it
 	outage      *Error     // the current retryable error, or nil
 	outageStart time.Time  // when the first request of the current outage was sent
 	failed      int        // consecutive failures
@@ -230,15 +231,16 @@ func (p *producer) send() {
 		start := time.Now()
 		p.deliver(b, b.name, 0, len(b.tasks))
 		p.mu.Lock()
-		p.finished(time.Since(start))
+		p.finished(b, time.Since(start))
 		p.mu.Unlock()
 		close(b.done)
 	}
 }
 
 // finished records that a batch is no longer in flight. The caller holds mu.
-func (p *producer) finished(took time.Duration) {
+func (p *producer) finished(b *batch, took time.Duration) {
 	p.sending--
+	p.shared = len(b.calls) > 0 || len(p.queue) > 0
 	p.slow++
 	if took < slowRequest {
 		p.slow = 0
@@ -257,9 +259,9 @@ func (p *producer) take() *batch {
 			p.idle++
 			p.work.Wait()
 			p.idle--
-		case !yielded:
+		case !yielded && p.shared:
 			// The callers that the last response woke are about to call again: let them join this
-			// batch.
+			// batch. Yielding wakes another thread, which a lone caller would only pay for.
 			yielded = true
 			p.mu.Unlock()
 			runtime.Gosched()
