@@ -49,14 +49,16 @@ func (n *Node) confirmQuorum() error {
 	write, _ := n.log.speed.slow(now) // this member's write latency serves as an estimate of the followers' latency
 	limit := entriesInFlight(n.config.Proposals.InFlight, n.roundTrip.observe(now.Sub(start), now), write)
 	if n.transport.inFlight.Swap(int64(limit)) != int64(limit) {
-		n.proposer.setInFlight(limit)
+		n.proposer.setInFlight(limit, limit > n.config.Proposals.InFlight)
 	}
 	return nil
 }
 
-func (p *proposer) setInFlight(limit int) {
+// setInFlight sets the number of slots. distant says that the round trip has raised it.
+func (p *proposer) setInFlight(limit int, distant bool) {
 	p.mu.Lock()
 	p.config.InFlight = limit
+	p.gatherer.distant = distant
 	p.mu.Unlock()
 	p.signal()
 }
