@@ -10,6 +10,8 @@ from decimal import Decimal
 from pathlib import Path
 from uuid import UUID
 
+import pydantic
+
 import rowlock
 from rowlock import Client, InvalidError, NewTask, Task, TaskFailedError, current_task, steps
 from rowlock._values import stored
@@ -29,6 +31,28 @@ class Public:
 @dataclasses.dataclass
 class Row(Public):
     password_hash: str
+
+
+@dataclasses.dataclass
+class Offer:
+    price: Decimal
+
+
+class DatedOffer(pydantic.BaseModel):
+    price: Decimal
+    at: datetime
+
+
+class PriceLabel(pydantic.BaseModel):
+    price: Decimal
+
+    @pydantic.field_serializer("price")
+    def _with_currency(self, price):
+        return f"EUR {price}"
+
+
+def offers():
+    return [Offer(Decimal("10.50")), DatedOffer(price=Decimal("9.99"), at=REPORT["at"])]
 
 
 def report():
@@ -123,6 +147,23 @@ class OnServer(Case):
         self.assertEqual(profile.enqueue().result(LONGEST), Public("ada"))
         with self.assertNoLogs("rowlock", "WARNING"):
             self.assertEqual(totals.enqueue().result(LONGEST), {"net": Decimal("1.10")})
+
+    def test_the_fields_of_a_model_keep_their_types_without_an_annotation(self):
+        made = self.task(offers)
+        self.start(made)
+        at = REPORT["at"]
+        want = [{"price": Decimal("10.50")}, {"price": Decimal("9.99"), "at": at}]
+        receipt = made.enqueue()
+        self.assertEqual(receipt.result(LONGEST), want)
+        self.assertEqual(self.client.result(receipt.id)[0], {"price": "10.50"})
+
+    def test_a_field_with_its_own_serializer_arrives_as_that_wrote_it(self):
+        @self.task
+        def label():
+            return PriceLabel(price=Decimal("9.99"))
+
+        self.start(label)
+        self.assertEqual(label.enqueue().result(LONGEST), {"price": "EUR 9.99"})
 
     def test_a_hook_that_builds_a_new_task_loses_no_type(self):
         hook = rowlock.before_enqueue(lambda new: NewTask(new.kind, new.payload, new.options))
