@@ -15,6 +15,8 @@ from rowlock._origin import NO_ORIGIN, origin_of
 from rowlock.options import NewTask
 from rowlock.records import ScheduleInfo
 
+_PLACEHOLDERS = (b"{{nominal_time}}", b"{{nominal_unix}}", b"{{nominal_date}}", b"{{schedule}}")
+
 _FIELDS = {
     "in_zone": "spec.time_zone",
     "with_jitter": "spec.jitter_seconds",
@@ -135,6 +137,27 @@ def may_be_encoded(codec: keyring.Codec, definition: Message) -> bool:
     return any(keyring.header_of(b64decode(task.get("payload") or "")) for task in templates(definition))
 
 
+def check_placeholders(codec: keyring.Codec, definition: Message) -> None:
+    """Refuse a payload whose placeholders the servers cannot replace, because they see only its encoding."""
+    for task in templates(definition):
+        encoded = b64decode(task.get("payload") or "")
+        plain = encoded and _plain(codec, task, encoded)
+        for placeholder in _PLACEHOLDERS:
+            if placeholder in plain and _plain(codec, task, encoded.replace(placeholder, b"0")) != plain.replace(placeholder, b"0"):
+                raise errors.InvalidError(
+                    f"the servers cannot expand {placeholder.decode()} in an encoded payload: "
+                    "read current_task().nominal_at and .schedule in the handler"
+                )
+
+
+def _plain(codec: keyring.Codec, task: Message, encoded: bytes) -> bytes:
+    """Return a decoded payload, which is empty if the codec cannot read it."""
+    try:
+        return codec.decode(f"payload:{task['kind']}", encoded)
+    except Exception:  # codecs are the program's own
+        return b""
+
+
 def keep_encoding(codec: keyring.Codec, definition: Message, stored: Message) -> None:
     """Reuse the stored encoding of unchanged payloads. A random nonce would otherwise make every write a change."""
     for new, old in zip(templates(definition), templates(stored), strict=False):
@@ -148,10 +171,8 @@ def _same_payload(codec: keyring.Codec, new: Message, old: Message) -> bool:
     b = b64decode(old.get("payload") or "")
     if not a or not b or new["kind"] != old.get("kind") or keyring.header_of(a) != keyring.header_of(b):
         return False
-    try:
-        return codec.decode(f"payload:{new['kind']}", a) == codec.decode(f"payload:{new['kind']}", b)
-    except Exception:  # the stored payload is unreadable, so it is replaced
-        return False
+    plain = _plain(codec, new, a)
+    return bool(plain) and plain == _plain(codec, old, b)  # an unreadable payload is replaced
 
 
 def read(codec: keyring.Codec, schedule: Message, *, listed: bool = False) -> ScheduleInfo:

@@ -224,6 +224,15 @@ class Updates(CommandTest):
         self.assertEqual(recipients(keyed.update(self.name, adding("bob"))), ["ada", "bob"])
         self.assertRaisesRegex(ValueError, "encrypted with key", recipients, self.schedules.get(self.name))
 
+    def test_an_encrypted_payload_cannot_have_a_placeholder(self) -> None:
+        keyed = self.with_keys().schedules
+        dated = digest("{{nominal_date}}")
+        self.assertRaisesRegex(InvalidError, "cannot expand {{nominal_date}}", keyed.put, self.name, "@yearly", dated)
+
+        keyed.put(self.name, "@yearly", digest("{{not a placeholder}}", unique="{{schedule}}"))
+        self.assertRaisesRegex(InvalidError, "cannot expand", keyed.update, self.name, task=dated)
+        self.schedules.put(self.name, "@yearly", dated)  # without keys
+
     def test_hooks_see_only_a_new_task_and_restart_nothing(self) -> None:
         expiring = {"queue": self.queue, "ttl": 0.001}
         self.schedules.put(self.name, "@every 1s", digest(**expiring), end_after_failures=1)
