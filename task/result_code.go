@@ -164,7 +164,7 @@ var codeTexts = [codeCount]string{
 	KeyOutdated:       "a later task has replaced it through its unique key",
 	TickRanEarly:      "the tick already ran while the cluster's time was ahead",
 	ScheduleEnded:     "the schedule had ended before the tick fired",
-	RequestIDUsed:     "the request ID was already used for tasks of other kinds: put the kind in the ID",
+	RequestIDUsed:     "the request ID was already used for tasks of other kinds: put the kind in the ID, unless they were renamed",
 	DocumentChanged:   "it was modified concurrently: read it again and retry",
 	AlreadyExists:     "it already exists: choose another name, or change the existing one",
 	QueueInUse: "the queue has unfinished tasks or is another queue's dead letter queue: " +

@@ -117,7 +117,7 @@ func (e *Task) Error() string {
 	text := cmp.Or(e.Text, e.Code.Error())
 	switch {
 	case e.Code == task.UniqueTaken && e.OtherKind:
-		return fmt.Sprintf("the unique key is taken by task %s%s, which is of another kind: put the kind in the key", e.ID, Window(e.Until))
+		return fmt.Sprintf("the unique key is taken by task %s%s, which is of another kind: put the kind in the key, unless the task was renamed", e.ID, Window(e.Until))
 	case e.Code == task.UniqueTaken && e.Text == "":
 		return fmt.Sprintf("the unique key is taken by task %s%s", e.ID, Window(e.Until))
 	case e.Code == task.DependencyFailed && e.ID == 0:
