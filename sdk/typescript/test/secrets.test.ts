@@ -198,3 +198,14 @@ for (const codec of [undefined, keys]) {
     assert.equal(log.join("\n").includes("duplicate rows customer-"), !codec);
   });
 }
+
+it("stores the cause of a permanent failure only in its detail", async (t) => {
+  const charge = task("charge", { queue: "causes" }, (): void => {
+    throw new Permanent("card expired", { cause: new Error("card 4242") });
+  });
+  const { client } = start(t, charge, "causes", keys);
+  const { id } = await client.enqueue(charge, undefined);
+  const failure = (await client.wait(id)).errors.at(-1);
+  assert.equal(failure?.message, "card expired");
+  assert.match(failure?.detail ?? "", /card 4242/);
+});

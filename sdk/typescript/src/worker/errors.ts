@@ -29,9 +29,12 @@ export class Permanent extends Error {
   /** @internal */
   readonly [OUTCOME] = "permanent";
 
-  /** @param error a message, or the error to wrap. */
-  constructor(error: unknown) {
-    super(messageOf(error), typeof error === "string" ? undefined : { cause: error });
+  /**
+   * @param error a message, or the error to wrap.
+   * @param options can give a message its `cause`.
+   */
+  constructor(error: unknown, options?: ErrorOptions) {
+    super(messageOf(error), typeof error === "string" ? options : { cause: error });
     if (typeof error === "string") disclosing(this);
   }
 }
