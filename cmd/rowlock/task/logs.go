@@ -166,7 +166,7 @@ func (l *logs) end() error {
 		fmt.Fprintf(l.p.Stderr, "No output is stored for attempt %d of task %s. "+
 			"Omit --attempt to see all attempts.\n", l.query.Attempt, l.query.TaskID)
 	default:
-		fmt.Fprintf(l.p.Stderr, "No output is stored for task %s. For its result, "+
+		fmt.Fprintf(l.p.Stderr, "No output is stored for task %s. Output can arrive a few seconds late. For its result, "+
 			"run 'rowlock task get %s'.\n", l.query.TaskID, l.query.TaskID)
 	}
 	if cli.IsTerminal(l.p.Stdout) { // Start the shell prompt on a new line.

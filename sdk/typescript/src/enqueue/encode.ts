@@ -109,9 +109,9 @@ export function forSchedules(
     return (task) => {
       try {
         return outsideRequests(() => change(task));
-      } catch {
-        // The error's text may quote the payload.
-        if (!hasWarned) warn(`middleware[${index}] is left out, because it throws outside a request`);
+      } catch (error) {
+        const thrown = error instanceof Error ? error.name : "an error"; // its text may quote the payload
+        if (!hasWarned) warn(`middleware[${index}] is left out, because it throws ${thrown} outside a request`);
         hasWarned = true;
         return task;
       }

@@ -78,7 +78,7 @@ export class Failover {
 
     this.#hasLoggedOutage = true;
     const hasLimit = retryFor > 0 && Number.isFinite(retryFor);
-    const limit = hasLimit ? ` for ${retryFor / 1000} s` : "";
+    const limit = hasLimit ? ` for ${Math.round(retryFor) / 1000} s` : "";
     this.logger.warn(`rowlock: ${error.message}; retrying${limit}`);
   }
 }
