@@ -102,7 +102,7 @@ func TestBulkChangesSayWhatHappened(t *testing.T) {
 		s.confirm(t, "Move 1,100 tasks")
 		s.until(t, "a held request", "window.holding")
 		ask[chromedp.Void](t, s.browser, "release(true)")
-		s.see(t, "Moved 500 of 1,100 tasks. Another 500 may have been changed.")
+		s.see(t, "Moved 500 of 1,100 tasks. 500 of the rest may have been changed.")
 		s.until(t, "a locked field", `document.querySelector("dialog input").matches(":disabled")`)
 		s.inspect(t, "bulk-interrupted")
 		s.confirm(t, "Continue")
@@ -191,7 +191,7 @@ func TestBulkChangeSurvivesTheLeader(t *testing.T) {
 
 	b.startRescheduling(t, "mail")
 	ask[chromedp.Void](t, b.browser, "release(true)")
-	b.see(t, "Rescheduled 40 of 100 tasks. Another 4 may have been changed.")
+	b.see(t, "Rescheduled 40 of 100 tasks. 4 of the rest may have been changed.")
 	b.expectRescheduled(t, "mail", 44)
 	// A colleague undoes the changes, so that a repeated one would show.
 	for id := range strings.SplitSeq(b.api(t, "tasks?limit=1000", "r.tasks.filter((t) => t.priority === 9).map((t) => t.id)"), ",") {

@@ -78,6 +78,17 @@ func TestChangesReachTheChosenTasks(t *testing.T) {
 		s.until(t, "no empty criterion", `selections.length > 1 && !selections.some((s) => /"(queue|kind|where|states)":(""|\[\])/.test(s))`)
 	})
 
+	t.Run("an operation leaves out a task that arrives while its dialog is open", func(t *testing.T) {
+		allButOne(t, "race")
+		s.clickInBar(t, "Delete")
+		s.see(t, "3 tasks match")
+		s.enqueueFree(t, s.url, "", "race", 30)
+		s.confirm(t, "Delete 3 tasks")
+		s.inState(t, "Done")
+		s.see(t, "tasks in race, except 1 task")
+		s.expectAPI(t, "tasks?queue=race", "String(r.tasks.length)", "31")
+	})
+
 	t.Run("the rows, the count, the export and the change agree", func(t *testing.T) {
 		unchecked := allButOne(t, "move")
 		s.expectChosen(t, 3, "3 tasks")
@@ -205,7 +216,7 @@ func TestChoiceSurvivesTheLeader(t *testing.T) {
 	b.fill(t, "Queue", "new")
 	b.loseResponse(t, "POST", ":move")
 	b.confirm(t, "Move 600 tasks")
-	b.see(t, "Moved 0 of 600 tasks. Another 500 may have been changed.")
+	b.see(t, "Moved 0 of 600 tasks. 500 of the rest may have been changed.")
 	upgrade(t, b.url, "", ids[599])
 	must(t, c.Node(leader).Kill())
 	b.insist(t)

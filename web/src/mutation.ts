@@ -10,6 +10,8 @@ export interface Mutation {
   mutate(): void;
   pending: boolean;
   error: Failure | undefined;
+  /** Whether an attempt has failed, but may have been applied. */
+  inDoubt: boolean;
   /** Whether an attempt may have been applied, and the next one has another request ID, so that both can take effect. */
   mayApplyTwice: boolean;
   /** Starts a new intent, for example after the input has changed: clears the error and the request ID. */
@@ -65,6 +67,7 @@ export function useMutation<T>(run: Run<T>, { onSuccess, onError }: Callbacks<T>
     intent.id = "";
     if (state.error) setState({ pending: intent.pending });
   };
-  const mayApplyTwice = intent.inDoubt !== "" && intent.inDoubt !== intent.id;
-  return { mutate: () => void mutate(), pending: state.pending, error: state.error, mayApplyTwice, reset };
+  const inDoubt = intent.inDoubt !== "";
+  const mayApplyTwice = inDoubt && intent.inDoubt !== intent.id;
+  return { mutate: () => void mutate(), pending: state.pending, error: state.error, inDoubt, mayApplyTwice, reset };
 }

@@ -2,7 +2,9 @@
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import { may } from "./access";
 import { post } from "./api";
+import { useOpeningTime, withoutArrivals } from "./bulk/arrivals";
 import { countGuarded, SkippedByGuard } from "./bulk/forecast";
 import { StateCounts } from "./bulk/state-counts";
 import { useCounted } from "./counted";
@@ -21,6 +23,8 @@ import "./operate.css";
 interface Change {
   action: Operation["action"];
   selection: Selection;
+  /** Whether the selection is that of a list, and must leave out the tasks that arrive after the dialog opens. */
+  listed?: boolean;
   /** Describes the tasks, after the verb in the title. */
   what: string;
   /** Identifies the tasks further, below the title. */
@@ -39,11 +43,17 @@ const clip = (name: string) => name.slice(0, new TextEncoder().encodeInto(name, 
 
 export const operate = (change: Change) => show((close) => <Operate {...change} close={close} />);
 
-export function Operate({ action, selection, what, about, waiting, close }: Change & { close: () => void }) {
+/** Says why a user who may change only some queues has no buttons for a list of all queues. */
+export const ChooseQueue = ({ queue }: { queue: string | undefined }) =>
+  !queue && may("StartOperation") && !may("StartOperation", "*") ? <small>To retry or delete them all, filter by one queue.</small> : null;
+
+export function Operate({ action, selection: matching, listed = false, what, about, waiting, close }: Change & { close: () => void }) {
+  const opened = useOpeningTime(listed);
+  const selection = opened.data ? withoutArrivals(matching, opened.data) : matching;
   const { values, bind } = useDraft({ rate: "" });
   const [canary, setCanary] = useState(true);
   const who = useGet("whoami", {}, { every: 60_000 }).data;
-  const { data: n, error, counting } = useCounted(action, selection, 60_000);
+  const { data: n, error = opened.error, counting } = useCounted(action, listed && !opened.data ? null : selection, 60_000);
   const matched = num(n?.matched);
   const changed = matched - countGuarded(n);
   const blocked = n?.complete ? changed === 0 : matched === 0;
@@ -98,6 +108,7 @@ export function Operate({ action, selection, what, about, waiting, close }: Chan
         )}
       </div>
       <SkippedByGuard of={n} />
+      {listed && <p>Tasks that arrive while this dialog is open are left out.</p>}
       {action === "retry" && !selection.states?.length && <p>Delayed tasks that have never failed are left out.</p>}
       {action === "retry" && selection.states?.includes("scheduled") && (
         <p>Delayed tasks run now, even if they have never failed. Sleeping runs are left out.</p>

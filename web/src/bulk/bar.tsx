@@ -3,7 +3,7 @@ import { type Method, may } from "../access";
 import { useStateCounts } from "../counted";
 import { type Filter, finished, selection } from "../filter";
 import { plural } from "../format";
-import { operate } from "../operate";
+import { ChooseQueue, operate } from "../operate";
 import type { TaskState } from "../schema";
 import type { Range } from "../time-range";
 import { Button } from "../ui/basics";
@@ -41,7 +41,7 @@ export function BulkBar({ filter, range, choice, choose, changed }: Props) {
   const action = (name: ActionName, icon: IconNode) => {
     const { verb, states, needs } = actions[name];
     if (!all) return button(verb, icon, needs, states, () => showFor(choice, (props) => <ChangeTasks name={name} {...props} />, changed));
-    const run = () => operate({ action: name, selection: matching, what: "the selected tasks" });
+    const run = () => operate({ action: name, selection: matching, listed: true, what: "the selected tasks" });
     const covered = states.filter((s) => name === "delete" || !finished(s));
     return may("StartOperation", filter.queue || "*") && button(verb, icon, "StartOperation", covered, run);
   };
@@ -60,6 +60,7 @@ export function BulkBar({ filter, range, choice, choose, changed }: Props) {
       </Button>
       {action("cancel", Ban)}
       {action("delete", Trash2)}
+      {all && <ChooseQueue queue={filter.queue} />}
       <Button small look="quiet" icon={X} aria-label="Clear the selection" onClick={() => choose(choice.only([]))} />
     </div>
   );

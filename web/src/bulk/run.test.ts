@@ -30,7 +30,7 @@ test("whatever fails, each task is changed once and the count never claims more 
     while (!run.finished) {
       await run.proceed(never, ignore).catch(ignore);
       const changed = [...applied.values()].filter((requests) => requests.size > 0).length;
-      const doubtful = Number(/Another (\d+)/.exec(run.summary())?.[1] ?? 0);
+      const doubtful = Number(/(\d+) of the rest/.exec(run.summary())?.[1] ?? 0);
       expect(changed).toBeGreaterThanOrEqual(run.changed);
       expect(changed).toBeLessThanOrEqual(run.changed + doubtful);
     }
@@ -65,7 +65,7 @@ test("a run that continues checks the remaining tasks again, but repeats a reque
   };
   const run = moving(inChunks(tasks(5), 3), send, async (chunk) => chunk.filter((t) => matching.has(t.id)));
   await run.proceed(never, ignore).catch(ignore);
-  expect(run.summary()).toBe("Moved 0 of 5 tasks. Another 2 may have been changed.");
+  expect(run.summary()).toBe("Moved 0 of 5 tasks. 2 of the rest may have been changed.");
   for (const id of ["1", "2", "3"]) matching.delete(id);
   await run.proceed(never, ignore);
   expect(requests).toEqual(["1,2", "1,2", "4"]);

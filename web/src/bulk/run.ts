@@ -89,7 +89,7 @@ export class BulkRun {
   /** Says what has happened to the tasks so far. */
   summary(): string {
     if (!this.finished) {
-      const doubt = this.inDoubt ? ` Another ${count(this.inDoubt.tasks.length)} may have been changed.` : "";
+      const doubt = this.inDoubt ? ` ${count(this.inDoubt.tasks.length)} of the rest may have been changed.` : "";
       return `${this.plan.done} ${count(this.changed)} of ${plural(this.total, "task")}.${doubt}`;
     }
     const [refusal = ""] = this.refusals;

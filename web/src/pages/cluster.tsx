@@ -72,7 +72,7 @@ function MemberCard({ of: m, commit }: { of: KnownMember; commit: number }) {
         </p>
       ))}
       <Facts>
-        <Fact name="Address">{state?.api_address || m.member.address}</Fact>
+        <Fact name={state?.api_address ? "Address" : "Raft address"}>{state?.api_address || m.member.address}</Fact>
         <Fact name="Version">{state?.version}</Fact>
         <Fact name="No contact for">{state && state.silent_seconds > 0 && duration(state.silent_seconds)}</Fact>
         <Fact name="Replication lag">{state?.reachable && (lag || (state.healthy ? "None" : "Unknown"))}</Fact>

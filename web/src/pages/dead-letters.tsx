@@ -7,7 +7,7 @@ import { CauseSchedules } from "../cause-schedules";
 import { CauseOrigins, CauseVariants } from "../cause-variants";
 import { type Filter, filterURL, needsScan, readFilter, searchParams, selection, showTasks } from "../filter";
 import { count, died, plural, quote } from "../format";
-import { operate } from "../operate";
+import { ChooseQueue, operate } from "../operate";
 import { useGet } from "../query";
 import { DeadLetterQueueFinding } from "../queue/dead-letter-queue";
 import { go, href, type Route } from "../route";
@@ -56,6 +56,7 @@ export function DeadLetters({ route }: { route: Route }) {
                 operate({
                   action: "retry",
                   selection: selected,
+                  listed: true,
                   what,
                   about: <p>A retry does not undo steps that ran because of a failure, such as a refund.</p>,
                 })
@@ -67,10 +68,11 @@ export function DeadLetters({ route }: { route: Route }) {
               needs="StartOperation"
               queue={queue || "*"}
               icon={Trash2}
-              onClick={() => operate({ action: "delete", selection: selected, what })}
+              onClick={() => operate({ action: "delete", selection: selected, listed: true, what })}
             >
               Delete all
             </Button>
+            <ChooseQueue queue={queue} />
           </>
         )
       }
@@ -117,14 +119,25 @@ export function DeadLetters({ route }: { route: Route }) {
   );
 }
 
+const topCauses = 3;
+
 /** The most frequent causes, in one queue or in all, of the dead letters that match an expression. */
 export function WhatFails({ queue = "", where = "" }: { queue?: string; where?: string }) {
-  const { data, error } = useGet("dead-letter-groups", { queue, where, limit: 3 }, { every: 5000 });
+  const { data, error } = useGet("dead-letter-groups", { queue, where, limit: topCauses + 1 }, { every: 5000 });
   if (data?.groups.length === 0) return null;
   const filter = deadLetters({ path: [], query: new URLSearchParams({ where }) });
+  const hasMore = (data?.groups.length ?? 0) > topCauses;
   return (
-    <Panel title="Top failures" flush actions={<a href={href("dead-letters", { queue, where })}>All causes</a>}>
-      {data ? <Causes of={data.groups} filter={filter} range={{ since: "", until: "" }} /> : <Pending error={error} rows={2} />}
+    <Panel
+      title="Top failures"
+      flush
+      actions={<a href={href("dead-letters", { queue, where })}>{hasMore ? "More causes" : "All causes"}</a>}
+    >
+      {data ? (
+        <Causes of={data.groups.slice(0, topCauses)} filter={filter} range={{ since: "", until: "" }} />
+      ) : (
+        <Pending error={error} rows={2} />
+      )}
     </Panel>
   );
 }

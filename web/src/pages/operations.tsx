@@ -1,5 +1,6 @@
 import { OctagonX, SquareStack } from "lucide";
 import { post } from "../api";
+import { withArrivals } from "../bulk/arrivals";
 import { and, showTasks } from "../filter";
 import { count, duration, num, plural, quote, word } from "../format";
 import { useListing } from "../listing";
@@ -24,12 +25,13 @@ const ended = (o: Operation) => o.state !== "running" && o.state !== "waiting_ca
 /** A filter can quote payloads, and a cause quotes an error, so the server hides them from a viewer. */
 const visible = (text = "") => (text === "[redacted]" ? "" : text);
 
-const visibleFilter = (o: Operation) => visible(o.selection.where);
+const visibleFilter = (o: Operation) => withArrivals(visible(o.selection.where));
 
 /** Describes the selected tasks. A cause stands for a filter, which names it only by its fingerprint. */
 function scope({ selection: s, cause, excluded }: Operation): string {
   const states = s.states?.length ? s.states.map((state) => word(state).toLowerCase()).join(", ") : "all";
-  const condition = visible(cause) ? `with errors like “${cause}”` : s.where && `where ${s.where}`;
+  const where = withArrivals(s.where ?? "");
+  const condition = visible(cause) ? `with errors like “${cause}”` : where && `where ${where}`;
   const parts = [`${states} tasks`, s.kind && `of kind ${s.kind}`, s.queue && `in ${s.queue}`, condition];
   return parts.filter(Boolean).join(" ") + (excluded ? `, except ${plural(excluded, "task")}` : "");
 }
@@ -182,7 +184,7 @@ function OperationPage({ id }: { id: string }) {
                   where: [visibleFilter(o)].filter(Boolean),
                 })}
               >
-                {o.selection.where && !visibleFilter(o) ? "Show the tasks, without the hidden filter" : "Show the tasks"}
+                {o.selection.where && !visible(o.selection.where) ? "Show the tasks, without the hidden filter" : "Show the tasks"}
               </a>
             </Fact>
           </Facts>

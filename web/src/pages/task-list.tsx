@@ -5,7 +5,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { BulkBar } from "../bulk/bar";
 import type { Choice } from "../bulk/choice";
-import { type Filter, finished, needsScan, payloadValue, showTasks } from "../filter";
+import { type Filter, finished, isExpression, needsScan, payloadValue, showTasks } from "../filter";
 import { count, num, plural } from "../format";
 import { useIsHeld } from "../keys/hold";
 import { useGet } from "../query";
@@ -105,7 +105,10 @@ function NoMatches({ filter: f }: { filter: Filter }) {
           <a href={showTasks({ ...f, where: f.where.filter((w) => w !== expression), text })}>Search for {text}</a>
         </p>
       )}
-      {f.text && <a href={showTasks({ ...f, text: "", signal: f.text })}>Show tasks that wait for the signal “{f.text}”</a>}
+      {isExpression(f.text) && <p>This was searched for as text, because it is not a valid expression.</p>}
+      {f.text && !isExpression(f.text) && (
+        <a href={showTasks({ ...f, text: "", signal: f.text })}>Show tasks that wait for the signal “{f.text}”</a>
+      )}
       {f.text && <p>Encrypted payloads are not searched, nor are payloads and errors that your token may not read.</p>}
       {f.state === "dead_letter" && (f.from || f.to) && <p>Charts also count dead letters that have since been retried or deleted.</p>}
       {f.on === "failed" && f.to && (

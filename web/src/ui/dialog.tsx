@@ -148,6 +148,7 @@ export function Form<Answer>({ title, action, danger, blocked, close, run, done,
         </p>
       )}
       {mutation.mayApplyTwice && <Warning>Your earlier attempt may have succeeded. Submitting this form is a separate request.</Warning>}
+      {mutation.inDoubt && !mutation.mayApplyTwice && <Warning>The change may have been made. Try again: it is not made twice.</Warning>}
       <footer>
         <Button onClick={close}>{action.startsWith("Cancel") ? "Close" : "Cancel"}</Button>
         <Button
