@@ -29,9 +29,9 @@ const { json } = fc.letrec<{ json: string; field: string }>((tie) => ({
   ),
 }));
 
-it("keeps large integers, and changes no other digits", () => {
+it("keeps large integers, and changes no other digits", async () => {
   const agrees = fc.property(json, (text) => assert.deepEqual(parseJson(text), slowParse(text)));
-  fc.assert(agrees, { seed: 1, numRuns: 2000 });
+  await fc.assert(agrees, { seed: 1, numRuns: 2000 });
 });
 
 it("refuses text that only quotes would make JSON", () => {
