@@ -69,7 +69,9 @@ func TestEveryReachableStartNeedsCredentials(t *testing.T) {
 	checkStart(t, data, "while TLS is enabled second", false, reachableWithTLS(token, "--tls-accept-plaintext")...)
 	checkStart(t, data, "while both are enabled", false, reachableWithTLS(token, "--tls-accept-plaintext", "--accept-anonymous")...)
 	checkStart(t, data, "with client certificates", false, reachableWithTLS(requireCertificates)...)
-	checkStart(t, data, "on loopback again", false)
+	checkStart(t, data, "on loopback again", true)
+	checkStart(t, data, "on loopback with --insecure", false, "--insecure")
+	checkStart(t, data, "on loopback after that", false)
 }
 
 // checkJoin starts and stops a server, and checks whether it refuses to join without authentication.
@@ -216,14 +218,14 @@ func TestDoctorNamesTokensCreatedWithoutAuthentication(t *testing.T) {
 	admin, secured := "--token-file="+bootstrap, "--bootstrap-token-file="+bootstrap
 	on := func(flags []string, commands ...string) {
 		t.Helper()
-		s := started(t, append([]string{"dev", "--data-dir", filepath.Join(dir, "data")}, flags...)...)
+		s := started(t, append([]string{"server", "--data-dir", filepath.Join(dir, "data"), "--node-id", "n1", "--bootstrap-expect", "1"}, flags...)...)
 		defer s.stop()
 		for _, c := range commands {
 			mustRun(t, s.API, strings.Fields(strings.Replace(c, "ADMIN", admin, 1))...)
 		}
 	}
 	on([]string{secured}, "token create honest --role admin ADMIN", "token create rotated --role admin ADMIN")
-	on(nil, "token create open --role admin", "token create mended --role admin", "token rotate rotated", "token create sso --role admin --subject x")
+	on([]string{"--insecure"}, "token create open --role admin", "token create mended --role admin", "token rotate rotated", "token create sso --role admin --subject x")
 	on([]string{secured, "--accept-anonymous"}, "token create early --role admin", "token rotate mended --overlap 0 ADMIN")
 
 	s := started(t, "dev", "--data-dir", filepath.Join(dir, "data"), secured)
