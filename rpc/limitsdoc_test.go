@@ -25,7 +25,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 	r := defaultConcurrencyLimits()
 	for _, row := range []string{
 		fmt.Sprintf("| payload | %d MiB;", message.MaxValueBytes>>20),
-		fmt.Sprintf("| result | %d MiB |", message.MaxValueBytes>>20),
+		fmt.Sprintf("| result, with its types | %d MiB |", message.MaxValueBytes>>20),
 		fmt.Sprintf("| step value, checkpoint or signal payload | %d MiB |", task.MaxEntryValue>>20),
 		fmt.Sprintf("| [journal](guides/steps.md) | %s entries, ", thousands(task.MaxJournalEntries)),
 		fmt.Sprintf("| error text | %d KiB, ", message.MaxErrorText>>10),

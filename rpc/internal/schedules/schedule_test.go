@@ -260,7 +260,7 @@ func TestScheduleRoundTrips(t *testing.T) {
 				TimeoutSeconds: 5, TtlSeconds: 6, UniqueKey: "u", UniqueMode: pb.UniqueMode_debounce, FairKey: "f", Labels: map[string]string{"a": "b"},
 				TraceContext: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", Backoff: &pb.Backoff{DelaysSeconds: []float64{1, 2}}, SingletonKey: "s",
 				Require: map[string]string{"gpu": "yes"}, StickyKey: "t", DebounceMaxSeconds: 60,
-				GiveUpAfterSeconds: new(70.0), Cost: new(uint32(8)),
+				GiveUpAfterSeconds: new(70.0), Cost: new(uint32(8)), FormerKinds: []string{"old"},
 				OnFailure: &pb.FailureHandler{Kind: "failed", Queue: "ops"},
 			},
 		}

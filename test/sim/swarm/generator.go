@@ -111,6 +111,9 @@ func (g generator) independentTask() *pb.NewTask {
 func (g generator) makeUnique(t *pb.NewTask) {
 	t.UniqueKey = oneOf(g.Rand, "a", "b")
 	t.UniqueMode = oneOf(g.Rand, pb.UniqueMode_reject, pb.UniqueMode_return, pb.UniqueMode_replace, pb.UniqueMode_debounce)
+	if g.IntN(8) == 0 { // rarely, because the whole request is refused while the feature level is held
+		t.FormerKinds = []string{childKind}
+	}
 	if t.UniqueMode != pb.UniqueMode_debounce {
 		t.UniqueWindowSeconds = maybe(g, 0.5, 5)
 		return
