@@ -317,7 +317,10 @@ func (s *stored) checkSubset(at string, was, is any) {
 	case map[string]any:
 		is, _ := is.(map[string]any)
 		for key, value := range was {
-			if key != "health" { // it is not stored, and depends on the time and on whether the cluster is suspended
+			// The health depends on the time and on whether the cluster is suspended, and a quota's use of memory is each version's own
+			// estimate. Neither is stored.
+			isEstimate := key == "memory_parts" || (key == "memory_bytes" && strings.HasSuffix(at, " use"))
+			if key != "health" && !isEstimate {
 				s.checkSubset(at+" "+key, value, is[key])
 			}
 		}
