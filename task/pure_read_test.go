@@ -133,6 +133,8 @@ type memoryDigest struct {
 	seed maphash.Seed
 	seen map[memoryRegion]bool
 	sum  uint64
+
+	hasReferences map[reflect.Type]bool // a cache
 }
 
 type memoryRegion struct {
@@ -141,7 +143,7 @@ type memoryRegion struct {
 }
 
 func digestMemory(root any, seed maphash.Seed) uint64 {
-	d := memoryDigest{seed: seed, seen: map[memoryRegion]bool{}}
+	d := memoryDigest{seed: seed, seen: map[memoryRegion]bool{}, hasReferences: map[reflect.Type]bool{}}
 	d.follow(reflect.ValueOf(root))
 	return d.sum
 }
@@ -154,7 +156,14 @@ func (d *memoryDigest) add(v reflect.Value, n int) bool {
 	}
 	d.seen[r] = true
 	d.sum += maphash.Bytes(d.seed, unsafe.Slice((*byte)(r.start), r.size))
-	return hasReferences(v.Type().Elem())
+
+	item := v.Type().Elem()
+	references, known := d.hasReferences[item]
+	if !known {
+		references = hasReferences(item)
+		d.hasReferences[item] = references
+	}
+	return references
 }
 
 func (d *memoryDigest) follow(v reflect.Value) {
