@@ -33,7 +33,7 @@ export class Permanent extends Error {
    * @param error a message, or the error to wrap.
    * @param options can give a message its `cause`.
    */
-  constructor(error: unknown, options?: ErrorOptions) {
+  constructor(error: unknown, options?: { cause?: unknown }) {
     super(messageOf(error), typeof error === "string" ? options : { cause: error });
     if (typeof error === "string") disclosing(this);
   }
