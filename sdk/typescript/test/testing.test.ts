@@ -242,6 +242,7 @@ describe("a handler by itself", () => {
   it("may report a progress that is not finite", async () => {
     const empty = task("empty", (_: undefined, t) => {
       for (const done of [0, 1, -1]) t.progress(done / 0);
+      assert.throws(() => t.progress({ rows: 7 } as never), { code: "invalid" });
     });
     const { outcome, progress } = await runTask(empty);
     assert.deepEqual([outcome, ...progress.map((p) => p.percent)], ["completed", 0, 100, 0]);

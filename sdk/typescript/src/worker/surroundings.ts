@@ -1,5 +1,6 @@
 // Connects a running task to whatever runs it: a worker, a sandbox process or a test.
 import { format } from "node:util";
+import { RowlockError } from "../errors.js";
 import type { JournalStore } from "../steps/store.js";
 import type { Hints } from "../values/hints.js";
 import { droppedError } from "../values/json.js";
@@ -63,6 +64,8 @@ export function connect(data: TaskData, hints: Hints | undefined, surroundings: 
   };
   task.output = (text) => surroundings.output(text);
   task.progress = (percent, message = "") => {
+    if (typeof percent !== "number")
+      throw new RowlockError("invalid", `progress takes a number, not a ${typeof percent}`);
     const bounded = Math.min(Math.max(percent, 0), 100) || 0; // done / total is NaN for an empty list
     surroundings.progress(Math.round(bounded), String(message));
   };
