@@ -184,7 +184,7 @@ func (l *outboxRow) recordResult(result *rowlockv1.Status) {
 // for one of its fields.
 func lacksLevel(err error) bool {
 	failure, answered := errors.AsType[*client.Error](err)
-	return answered && failure.Reason == "feature_level" && !mayBeApplied(err)
+	return answered && failure.Reason == protocol.ReasonFeatureLevel && !mayBeApplied(err)
 }
 
 // mayBeApplied reports whether a request that failed with err may nevertheless have been applied.
@@ -248,7 +248,7 @@ func affectsAllRows(failure *client.Error) bool {
 	switch failure.Code {
 	case codes.Unavailable:
 		// With feature_level, only this task fails: it uses a field that not all members support yet.
-		return failure.Reason != "feature_level"
+		return failure.Reason != protocol.ReasonFeatureLevel
 	case codes.DeadlineExceeded, codes.Canceled, codes.Aborted, codes.Unauthenticated:
 		return true
 	case codes.FailedPrecondition:

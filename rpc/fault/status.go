@@ -17,6 +17,7 @@ import (
 
 	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -218,7 +219,7 @@ func sentinelStatus(err error) *status.Status {
 	case errors.Is(err, nodeerror.ErrTooOld), errors.Is(err, task.ErrNewerLevel):
 		return withInfo(codes.FailedPrecondition, "too_old", err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrLevel): // retryable, because the feature level may rise soon
-		return withInfo(codes.Unavailable, "feature_level", err.Error(), nil)
+		return withInfo(codes.Unavailable, protocol.ReasonFeatureLevel, err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrBadBackup):
 		return withInfo(codes.InvalidArgument, "bad_backup", err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrMajority):

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -182,7 +183,7 @@ func reasonOf(err error) string {
 
 // transient reports whether the servers may accept the same request soon.
 func transient(err error) bool {
-	if reason := reasonOf(err); err == nil || reason == "feature_level" || reason == "too_large" {
+	if reason := reasonOf(err); err == nil || reason == protocol.ReasonFeatureLevel || reason == "too_large" {
 		return false
 	}
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOverloaded)
