@@ -12,10 +12,11 @@ from rowlock import _former_kinds, errors, keyring, options, records
 from rowlock._api import owner_of
 from rowlock._http import Message
 from rowlock._origin import NO_ORIGIN, origin_of
+from rowlock._values import compare
 from rowlock.options import NewTask
 from rowlock.records import ScheduleInfo
 
-_PLACEHOLDERS = (b"{{nominal_time}}", b"{{nominal_unix}}", b"{{nominal_date}}", b"{{schedule}}")
+_PLACEHOLDERS = [name.encode() for name in (*compare.PLACEHOLDERS, "{{schedule}}")]
 
 _FIELDS = {
     "in_zone": "spec.time_zone",
