@@ -13,8 +13,8 @@ import (
 // delay the others.
 
 // minTimerTurn is the number of timers that a queue may fire in one turn, however many queues are
-// due. Each queue that a Tick changes costs about as much as seven timers, so shorter turns would
-// slow a burst in many queues.
+// due. Each queue that a Tick changes has a cost of its own, so shorter turns would slow a burst in
+// many queues.
 const minTimerTurn = 32
 
 // timers has the timers of all tasks, in one heap for each queue.

@@ -225,8 +225,8 @@ func TestDoctorNamesTokensCreatedWithoutAuthentication(t *testing.T) {
 		}
 	}
 	on([]string{secured}, "token create honest --role admin ADMIN", "token create rotated --role admin ADMIN")
-	on([]string{"--insecure"}, "token create open --role admin", "token create mended --role admin", "token rotate rotated", "token create sso --role admin --subject x")
-	on([]string{secured, "--accept-anonymous"}, "token create early --role admin", "token rotate mended --overlap 0 ADMIN")
+	on([]string{"--insecure"}, "token create open --role admin", "token create replaced --role admin", "token rotate rotated", "token create sso --role admin --subject x")
+	on([]string{secured, "--accept-anonymous"}, "token create early --role admin", "token rotate replaced --overlap 0 ADMIN")
 
 	s := started(t, "dev", "--data-dir", filepath.Join(dir, "data"), secured)
 	defer s.stop()
