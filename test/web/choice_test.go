@@ -85,7 +85,7 @@ func TestChangesReachTheChosenTasks(t *testing.T) {
 		s.enqueueFree(t, s.url, "", "race", 30)
 		s.confirm(t, "Delete 3 tasks")
 		s.inState(t, "Done")
-		s.see(t, "tasks in race, except 1 task")
+		s.see(t, "tasks in race, except 1 task, as of ")
 		s.expectAPI(t, "tasks?queue=race", "String(r.tasks.length)", "31")
 	})
 

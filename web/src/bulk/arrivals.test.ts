@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { withArrivals, withoutArrivals } from "./arrivals";
+import { splitCutoff, withoutArrivals } from "./arrivals";
 
 const time = "2030-01-31T08:00:00.000123Z";
 
@@ -9,5 +9,9 @@ test("a task arrives in a state when it changes, and in a list of all states whe
 });
 
 test.each(["", "a || b", "(a) && (b)", "a // a comment", `changed_at <= timestamp("${time}")`])("the filter %j is recovered", (where) => {
-  expect(withArrivals(withoutArrivals({ where }, time).where ?? "")).toBe(where);
+  expect(splitCutoff(withoutArrivals({ where }, time).where ?? "")).toEqual({ where, cutoff: time });
+});
+
+test.each([`a || enqueued_at <= timestamp("${time}")`, `enqueued_at <= timestamp("soon")`])("the filter %j has no cutoff", (where) => {
+  expect(splitCutoff(where)).toEqual({ where });
 });

@@ -13,10 +13,13 @@ export function withoutArrivals(selection: Selection, time: string): Selection {
   return { ...selection, where: and([selection.where ?? "", `${field} <= timestamp(${quote(time)})`]) };
 }
 
-const narrowed = /^(?:\((.*?)\n?\) && \()?(?:changed|enqueued)_at <= timestamp\("[^"]*"\)\)?$/s;
+const narrowed = /^(?:\((.*?)\n?\) && \()?(?:changed|enqueued)_at <= timestamp\("([^"]*)"\)\)?$/s;
 
-/** Returns an operation's filter without the condition that `withoutArrivals` has added. */
-export const withArrivals = (where: string) => where.replace(narrowed, "$1");
+/** Splits a filter that ends in a condition like that of `withoutArrivals` into the rest and its time. A user may have written it too. */
+export function splitCutoff(filter: string): { where: string; cutoff?: string } {
+  const [, where = "", cutoff = ""] = narrowed.exec(filter) ?? [];
+  return Number.isNaN(Date.parse(cutoff)) ? { where: filter } : { where, cutoff };
+}
 
 /** Reads the cluster's time once, unless it is not needed. The browser's clock may differ from it. */
 export function useOpeningTime(needed: boolean) {

@@ -1,6 +1,6 @@
 import { OctagonX, SquareStack } from "lucide";
 import { post } from "../api";
-import { withArrivals } from "../bulk/arrivals";
+import { splitCutoff } from "../bulk/arrivals";
 import { and, showTasks } from "../filter";
 import { count, duration, num, plural, quote, word } from "../format";
 import { useListing } from "../listing";
@@ -9,7 +9,7 @@ import { useGet, usePoll } from "../query";
 import { href, type Route } from "../route";
 import type { Operation } from "../schema";
 import { FewTasks, fewTasks } from "../task-rows";
-import { unix } from "../time";
+import { dateTime, unix } from "../time";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, State, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
 import { ListFooter } from "../ui/listing";
@@ -25,15 +25,16 @@ const ended = (o: Operation) => o.state !== "running" && o.state !== "waiting_ca
 /** A filter can quote payloads, and a cause quotes an error, so the server hides them from a viewer. */
 const visible = (text = "") => (text === "[redacted]" ? "" : text);
 
-const visibleFilter = (o: Operation) => withArrivals(visible(o.selection.where));
+const visibleFilter = (o: Operation) => splitCutoff(visible(o.selection.where)).where;
 
 /** Describes the selected tasks. A cause stands for a filter, which names it only by its fingerprint. */
 function scope({ selection: s, cause, excluded }: Operation): string {
   const states = s.states?.length ? s.states.map((state) => word(state).toLowerCase()).join(", ") : "all";
-  const where = withArrivals(s.where ?? "");
+  const { where, cutoff } = splitCutoff(s.where ?? "");
   const condition = visible(cause) ? `with errors like “${cause}”` : where && `where ${where}`;
   const parts = [`${states} tasks`, s.kind && `of kind ${s.kind}`, s.queue && `in ${s.queue}`, condition];
-  return parts.filter(Boolean).join(" ") + (excluded ? `, except ${plural(excluded, "task")}` : "");
+  const limits = [excluded && `except ${plural(excluded, "task")}`, cutoff && `as of ${dateTime(cutoff)}`];
+  return [parts.filter(Boolean).join(" "), ...limits].filter(Boolean).join(", ");
 }
 
 /** The expected count includes the tasks that are skipped, and their number is known only once the operation is done. */
