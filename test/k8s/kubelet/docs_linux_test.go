@@ -67,6 +67,9 @@ func TestEveryBlockRuns(t *testing.T) {
 	}
 }
 
+// anchor turns a heading in lowercase into its name in a link.
+var anchor = strings.NewReplacer(" ", "-", ",", "")
+
 // blocks returns a page's code blocks by "PAGE#HEADING N". For a transcript, it returns only the commands.
 func blocks(t *testing.T, page string) map[string]string {
 	t.Helper()
@@ -89,7 +92,8 @@ func blocks(t *testing.T, page string) map[string]string {
 		case fence:
 			key, indent = "", ""
 		case key == "" && strings.HasPrefix(line, "#"):
-			heading, number = strings.ReplaceAll(strings.ToLower(strings.Trim(line, "# \n")), " ", "-"), 0
+			heading = anchor.Replace(strings.ToLower(strings.Trim(line, "# \n")))
+			number = 0
 		case key == "":
 		case !transcript || strings.HasSuffix(found[key], "\\\n"):
 			found[key] += line
