@@ -19,7 +19,8 @@ import (
 //     that can finish.
 //   - An attempt that has begun to add follow-ups would repeat them after a refusal. It may go on for
 //     another overshootPercent, and then it waits.
-//   - If either attempt then fails, the task is snoozed, and uses no attempt (task.NoteDelay).
+//   - If either attempt then fails, the task is snoozed, and uses no attempt (task.NoteDelay). The
+//     client learns of the refusal only once that note is committed, so this survives a crash.
 
 // margin decides about the work that running tasks add while the budget is full. It is the leader's
 // own state, and is not replicated.
@@ -37,10 +38,19 @@ func followUpLimit(budget uint64) uint64 {
 	return budget + max(budget/100*marginPercent, minMargin)
 }
 
+// delayingRefusal is a refusal of follow-ups. The proposer commits its notes before it reports it.
+type delayingRefusal struct {
+	cause error
+	notes []task.Command
+}
+
+func (r *delayingRefusal) Error() string { return r.cause.Error() }
+func (r *delayingRefusal) Unwrap() error { return r.cause }
+
 // admit decides about commands that add work although the budget has no room, while earlier
 // proposals have reserved inFlight bytes. noRoom is the error for the work of producers.
 func (m *margin) admit(commands []task.Command, cluster *clusterMemory, inFlight uint64, noRoom error) (err error) {
-	m.decide(cluster, func(d *marginDecision) {
+	notes := m.decide(cluster, func(d *marginDecision) {
 		d.inFlight = inFlight
 		d.noRoom = noRoom
 		additions := d.additions(commands)
@@ -54,6 +64,10 @@ func (m *margin) admit(commands []task.Command, cluster *clusterMemory, inFlight
 			d.note(addition, err)
 		}
 	})
+	if err != nil && len(notes) > 0 {
+		return &delayingRefusal{cause: err, notes: notes}
+	}
+	m.propose(notes)
 	return err
 }
 
@@ -67,7 +81,7 @@ func (m *margin) divide(commands []task.Command) {
 		return
 	}
 
-	m.decide(cluster, func(d *marginDecision) {
+	notes := m.decide(cluster, func(d *marginDecision) {
 		d.noRoom = m.guard.refusalAt(cluster, used)
 		var refused []task.Addition
 		additions := d.additions(commands)
@@ -87,6 +101,7 @@ func (m *margin) divide(commands []task.Command) {
 			}
 		}
 	})
+	m.propose(notes)
 }
 
 // isFinal reports whether err is a lack of memory that clients do not retry.
@@ -94,21 +109,28 @@ func isFinal(err error) bool {
 	return errors.Is(err, ErrNoMemory) && !errors.Is(err, nodeerror.ErrFollowUpWaits)
 }
 
-// decide calls fn with the current state, and proposes the delays that it has noted. They precede the
-// outcome of a refused attempt in the log, because its worker learns of the refusal only afterwards.
-func (m *margin) decide(cluster *clusterMemory, fn func(*marginDecision)) {
+// decide calls fn with the current state, and returns the notes of the delays that it has changed.
+func (m *margin) decide(cluster *clusterMemory, fn func(*marginDecision)) (notes []task.Command) {
 	d := marginDecision{margin: m, cluster: cluster}
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.guard.replica.read(func(state task.View) {
 		d.state = state
 		d.footprint = state.MemoryFootprint()
 		fn(&d)
 	})
-	m.mu.Unlock()
 
 	for lease, delay := range d.delays {
-		note := []task.Command{&task.NoteDelay{Lease: lease, Delay: delay}}
-		m.submit(note, true /* urgent */, func([]task.Result, error) {}) // if it is lost, the attempt counts
+		notes = append(notes, &task.NoteDelay{Lease: lease, Delay: delay})
+	}
+	return notes
+}
+
+// propose submits the notes of a request that goes on to be proposed. They precede it in the log, so
+// they are committed before its response.
+func (m *margin) propose(notes []task.Command) {
+	if len(notes) > 0 {
+		m.submit(notes, true /* urgent */, func([]task.Result, error) {})
 	}
 }
 

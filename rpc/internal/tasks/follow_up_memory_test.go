@@ -1,6 +1,7 @@
 package tasks_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // heavyRequest returns a request for tasks that need about 400 KiB of memory together.
@@ -150,6 +152,29 @@ func TestRunawayFanOutStopsAtTheMargin(t *testing.T) {
 		m.FailWith(l, "a bug")
 		if state := m.Get(l.GetId()).GetState(); state != pb.Task_dead_letter {
 			t.Errorf("task %s is %v, want a failure of its own to count", l.GetId(), state)
+		}
+	})
+}
+
+// TestRefusalOfAFollowUpIsCommittedFirst protects a task whose leader crashes right after the refusal.
+func TestRefusalOfAFollowUpIsCommittedFirst(t *testing.T) {
+	withFullBudget(t, func(t *testing.T, m *rpctest.Member, orders uint64) {
+		_ = repeatUntilRefused(m, heavyRequest("mail", addedBy(m.LeaseNext(orders))))
+		running := m.LeaseNext(orders)
+		id, err := task.ParseID(running.GetId())
+		m.Check(err)
+		lease := task.LeaseRef{ID: id, Token: running.GetToken()}
+		followUp := task.NewTask{Queue: "mail"}
+		followUp.Follow(lease)
+
+		var delay task.FollowUpDelay
+		refused := make(chan error, 1)
+		m.Node.Submit([]task.Command{&task.Enqueue{Tasks: []task.NewTask{followUp}}}, false, func(_ []task.Result, err error) {
+			m.Node.Inspect(func(state task.View) { delay, _ = state.DelayOf(lease) })
+			refused <- err
+		})
+		if err := <-refused; !errors.Is(err, raftfsm.ErrNoMemory) || delay != task.FollowUpRefused {
+			t.Errorf("got %v while the delay was %d, want ErrNoMemory after FollowUpRefused", err, delay)
 		}
 	})
 }
