@@ -9,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
+	"github.com/rowlock/rowlock/internal/manual"
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
@@ -63,7 +64,7 @@ func (d *Doctor) memory(m *member) {
 	fix := nodeerror.MemoryRemedy(part, queue) + addMemory
 	switch status := (raftfsm.MemoryStatus{Used: used, ClusterBudget: budget}); {
 	case status.MarginFull():
-		d.add(Bad, "memory", id, nodeerror.MarginRemedy(part, queue)+addMemory,
+		d.add(Bad, "memory", id, nodeerror.MarginRemedy(part)+addMemory+"; see "+manual.FullMargin,
 			"new tasks are refused, even follow-ups and children, and tasks take turns to run steps: %s", found)
 	case status.StepsTakeTurns():
 		d.add(Bad, "memory", id, fix, "new tasks are refused, and tasks take turns to run steps: %s", found)

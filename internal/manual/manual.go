@@ -14,5 +14,6 @@ const (
 	Tokens        = Root + "guides/tokens.md#turn-it-on"
 	Backups       = Root + "runbook/backup.md"
 	DamagedMember = Root + "runbook/damaged-member.md"
+	FullMargin    = Root + "runbook/memory-full.md#follow-ups-and-children"
 	Disaster      = Root + "runbook/disaster.md"
 )

@@ -27,7 +27,7 @@ func MemoryRemedy(part, queue string) string {
 		return "schedules need the most: delete unused ones ('rowlock schedule list')"
 	case "queues":
 		return "queues, with their holds, key limits and worker sessions, need the most: remove unused ones " +
-			"('rowlock queue list', 'rowlock workers list')"
+			"('rowlock queue list', 'rowlock queue delete QUEUE', 'rowlock workers list')"
 	case "finished":
 		return "request IDs and other records of the last 5 minutes need the most: wait until they are evicted, " +
 			"and send fewer requests per second, or more tasks per request"
@@ -40,16 +40,13 @@ func MemoryRemedy(part, queue string) string {
 }
 
 // MarginRemedy is MemoryRemedy for a backlog that has also filled the margin for follow-ups and
-// children. A task that adds either cannot finish then, however many workers it has.
-func MarginRemedy(part, queue string) string {
+// children. A task that adds either cannot finish then, however many workers it has. The remedy names
+// no queue, because the largest is often the first stage of a healthy pipeline.
+func MarginRemedy(part string) string {
 	if part != "tasks" && part != "" {
-		return MemoryRemedy(part, queue)
+		return MemoryRemedy(part, "")
 	}
-
-	list := "'rowlock queue list'"
-	if queue != "" {
-		list += ", 'rowlock queue purge " + advice.ShellWord(queue) + "'"
-	}
-	return "only tasks that add no others can finish, so start workers for the last stage of a pipeline, " +
-		"or stop a runaway fan-out and delete its tasks (" + list + ")"
+	return "only tasks that add no others can finish, so start workers for the last stage of a pipeline ('rowlock queue list' " +
+		"shows which queues have none); to stop a runaway fan-out, pause its queue and cancel all its tasks " +
+		"('rowlock queue pause QUEUE', 'rowlock task cancel --queue QUEUE')"
 }
