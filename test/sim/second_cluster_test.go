@@ -101,7 +101,7 @@ func TestFirstServerThatLostItsDiskAcknowledgesNothing(t *testing.T) {
 				t.Errorf("%s says %q, want %q", path, got, want)
 			}
 		}
-		for _, advice := range []string{"start it with --join", "stop it before", "restore a backup", "another --raft-addr"} {
+		for _, advice := range []string{"start it with --join", "stop it before", "restore a backup", "other API, HTTP and Raft addresses"} {
 			if !strings.Contains(c.Log(), advice) || !strings.Contains(first.Status().Degraded, advice) {
 				t.Errorf("the log or the status lacks %q: %q", advice, first.Status().Degraded)
 			}
