@@ -100,8 +100,8 @@ func atMember(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, m 
 		if status.GetNodeId() == m.id {
 			return fn(ctx, m.id, rowlockv1.NewMaintenanceServiceClient(c.Conn()))
 		}
-		return cli.Exitf(cli.ExitUnavailable, "this host cannot reach member %s at %s: if it is running, use a host or pod in the members' "+
-			"network, or select the member at --addr with --member %s", m.id, m.addr, advice.ShellWord(status.GetNodeId()))
+		return cli.Exitf(cli.ExitUnavailable, "this host cannot reach member %s at %s: start it, and repeat the command. If it is running, use a host "+
+			"or pod in the members' network. Only the member at --addr can be selected from here, with --member %s alone", m.id, m.addr, advice.ShellWord(status.GetNodeId()))
 	}
 	if err != nil {
 		return err
