@@ -62,6 +62,9 @@ func (c *Config) noteAuthRequired() {
 	if !c.hasPorts() {
 		return
 	}
+	if required, _ := store.AuthRequired(c.Node.DataDir); required && !c.authenticates() {
+		c.Logger.Warn("authentication is turned off, so anyone who can reach this server has full access")
+	}
 	if err := store.SetAuthRequired(c.Node.DataDir, c.authenticates()); err != nil {
 		c.Logger.Warn("cannot record whether the server requires authentication", "error", err)
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -83,7 +84,9 @@ func TestLostCredentialsStopTheServer(t *testing.T) {
 			{"insecure", func(c *Config) { c.Insecure = true }, nil},
 			{"after insecure", nothing, nil},
 		} {
+			var log strings.Builder
 			config := Config{
+				Logger:     slog.New(slog.NewTextHandler(&log, nil)),
 				Node:       raftfsm.Config{DataDir: dir, NodeID: "n1", RaftAddr: host.Addr(7301)},
 				API:        rpc.Config{APIAddr: host.Addr(7300), HTTPAddr: host.Addr(7302)},
 				Membership: MembershipConfig{BootstrapExpect: 1},
@@ -95,6 +98,9 @@ func TestLostCredentialsStopTheServer(t *testing.T) {
 			stop()
 			if !errors.Is(err, start.want) {
 				t.Errorf("%s: got %v, want %v", start.name, err, start.want)
+			}
+			if warned := strings.Contains(log.String(), "authentication is turned off"); warned != config.Insecure {
+				t.Errorf("%s: got a warning that authentication is turned off: %v", start.name, warned)
 			}
 		}
 	})

@@ -168,7 +168,8 @@ func (a *accessFlags) checkExposure(listeners []listener, security *cert.Securit
 func (s *serveFlags) authRequiredError(err error) error {
 	if errors.Is(err, server.ErrAuthDropped) {
 		return cli.Exitf(cli.ExitRefused,
-			"%s: restore its credentials, or turn authentication off for %s by starting it once with 'rowlock server --insecure'"+insecureEnvHint,
+			"%s: restore its --bootstrap-token-file, --credentials-dir or --tls-require-client-cert, or their environment variables. "+
+				"To give everyone who can reach it full access to %s instead, start it once with 'rowlock server --insecure'"+insecureEnvHint,
 			err, s.dataDir)
 	}
 
