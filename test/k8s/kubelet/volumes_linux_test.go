@@ -26,12 +26,16 @@ func (p *pod) volumeDir(name string) string {
 	return filepath.Join(p.dir, "volumes", name)
 }
 
-// project writes or updates the files of the Secret and projected volumes.
+// project writes or updates the files of the Secret, ConfigMap and projected volumes.
 func (p *pod) project() error {
 	for _, v := range p.Spec.Volumes {
 		if s := v.Secret; s != nil {
 			secret := &corev1.SecretProjection{LocalObjectReference: corev1.LocalObjectReference{Name: s.SecretName}, Items: s.Items}
 			v.Projected = &corev1.ProjectedVolumeSource{DefaultMode: s.DefaultMode, Sources: []corev1.VolumeProjection{{Secret: secret}}}
+		}
+		if c := v.ConfigMap; c != nil {
+			config := &corev1.ConfigMapProjection{LocalObjectReference: c.LocalObjectReference, Items: c.Items}
+			v.Projected = &corev1.ProjectedVolumeSource{DefaultMode: c.DefaultMode, Sources: []corev1.VolumeProjection{{ConfigMap: config}}}
 		}
 		if v.Projected == nil {
 			if v.EmptyDir == nil && v.PersistentVolumeClaim == nil {
@@ -85,6 +89,11 @@ func (p *pod) read(source corev1.VolumeProjection, files map[string][]byte) erro
 		}
 		for _, item := range source.ConfigMap.Items {
 			files[item.Path] = []byte(config.Data[item.Key])
+		}
+		if len(source.ConfigMap.Items) == 0 {
+			for key, content := range config.Data {
+				files[key] = []byte(content)
+			}
 		}
 	case source.DownwardAPI != nil:
 		for _, item := range source.DownwardAPI.Items {
