@@ -14,7 +14,7 @@ export default defineConfig({
     reportCompressedSize: false,
     chunkSizeWarningLimit: 600, // kB; one script, which the browser caches
   },
-  test: { environment: "happy-dom", pool: "threads", testTimeout: 60_000 },
+  test: { environment: "happy-dom", pool: "threads", setupFiles: ["src/test-setup.ts"], testTimeout: 60_000 },
   server: {
     proxy: { "/v1": "http://127.0.0.1:7302" },
   },
