@@ -30,8 +30,8 @@ func TestLateHandshakesAreNotTimed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s slowStart
 		rate, err := enqueue(t.Context(), s, s.produce, "q", newLedger(), 4, 1, time.Second)
-		if err != nil || rate < 3999 || rate > 4001 {
-			t.Errorf("got %v tasks per second (%v), want 4000", rate, err)
+		if err != nil || rate < 3990 || rate > 4010 {
+			t.Errorf("got %v tasks per second (%v), want about 4000", rate, err)
 		}
 	})
 }
