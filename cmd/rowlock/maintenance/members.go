@@ -101,7 +101,8 @@ func atMember(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, m 
 			return fn(ctx, m.id, rowlockv1.NewMaintenanceServiceClient(c.Conn()))
 		}
 		return cli.Exitf(cli.ExitUnavailable, "this host cannot reach member %s at %s: start it, and repeat the command. If it is running, use a host "+
-			"or pod in the members' network. Only the member at --addr can be selected from here, with --member %s alone", m.id, m.addr, advice.ShellWord(status.GetNodeId()))
+			"or pod in the members' network. To select only the member at --addr, use --member %s without --all",
+			m.id, m.addr, advice.ShellWord(status.GetNodeId()))
 	}
 	if err != nil {
 		return err
