@@ -67,21 +67,23 @@ func (m *margin) admit(commands []task.Command, cluster *clusterMemory, inFlight
 	if err != nil && len(notes) > 0 {
 		return &delayingRefusal{cause: err, notes: notes}
 	}
-	m.propose(notes)
+	if len(notes) > 0 { // of accepted follow-ups, so the response need not wait for them
+		m.submit(notes, true /* urgent */, func([]task.Result, error) {})
+	}
 	return err
 }
 
 // divide refuses single tasks of a request in which others can be accepted. A client sends the tasks
 // of all its callers together, so a producer would otherwise keep the handlers in its process from
-// finishing.
-func (m *margin) divide(commands []task.Command) {
+// finishing. The caller must commit the returned notes before it responds.
+func (m *margin) divide(commands []task.Command) (notes []task.Command) {
 	cluster := m.guard.cluster.Load()
 	used := m.guard.replica.footprint.Load()
 	if cluster.unlimited() || used < cluster.budget {
-		return
+		return nil
 	}
 
-	notes := m.decide(cluster, func(d *marginDecision) {
+	return m.decide(cluster, func(d *marginDecision) {
 		d.noRoom = m.guard.refusalAt(cluster, used)
 		var refused []task.Addition
 		additions := d.additions(commands)
@@ -101,7 +103,6 @@ func (m *margin) divide(commands []task.Command) {
 			}
 		}
 	})
-	m.propose(notes)
 }
 
 // isFinal reports whether err is a lack of memory that clients do not retry.
@@ -124,14 +125,6 @@ func (m *margin) decide(cluster *clusterMemory, fn func(*marginDecision)) (notes
 		notes = append(notes, &task.NoteDelay{Lease: lease, Delay: delay})
 	}
 	return notes
-}
-
-// propose submits the notes of a request that goes on to be proposed. They precede it in the log, so
-// they are committed before its response.
-func (m *margin) propose(notes []task.Command) {
-	if len(notes) > 0 {
-		m.submit(notes, true /* urgent */, func([]task.Result, error) {})
-	}
 }
 
 // marginDecision is a decision in progress.

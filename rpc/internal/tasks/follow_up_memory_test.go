@@ -160,12 +160,7 @@ func TestRunawayFanOutStopsAtTheMargin(t *testing.T) {
 func TestRefusalOfAFollowUpIsCommittedFirst(t *testing.T) {
 	withFullBudget(t, func(t *testing.T, m *rpctest.Member, orders uint64) {
 		_ = repeatUntilRefused(m, heavyRequest("mail", addedBy(m.LeaseNext(orders))))
-		running := m.LeaseNext(orders)
-		id, err := task.ParseID(running.GetId())
-		m.Check(err)
-		lease := task.LeaseRef{ID: id, Token: running.GetToken()}
-		followUp := task.NewTask{Queue: "mail"}
-		followUp.Follow(lease)
+		followUp, lease := followUpOf(m, m.LeaseNext(orders))
 
 		var delay task.FollowUpDelay
 		refused := make(chan error, 1)
@@ -177,4 +172,33 @@ func TestRefusalOfAFollowUpIsCommittedFirst(t *testing.T) {
 			t.Errorf("got %v while the delay was %d, want ErrNoMemory after FollowUpRefused", err, delay)
 		}
 	})
+}
+
+// Only the second task of this request is refused, because the attempt of the first has begun.
+func TestRefusalOfOneFollowUpInARequestIsCommittedFirst(t *testing.T) {
+	withFullBudget(t, func(t *testing.T, m *rpctest.Member, orders uint64) {
+		begun := m.LeaseNext(orders)
+		_ = repeatUntilRefused(m, heavyRequest("mail", addedBy(begun)))
+		first, _ := followUpOf(m, begun)
+		second, lease := followUpOf(m, m.LeaseNext(orders))
+
+		admission, err := m.Node.AdmitQuotas([]task.Command{&task.Enqueue{Tasks: []task.NewTask{first, second}}})
+		m.Check(err)
+		defer admission.Release(true)
+		m.Node.Inspect(func(state task.View) {
+			if delay, _ := state.DelayOf(lease); delay != task.FollowUpRefused {
+				t.Errorf("got the delay %d, want FollowUpRefused", delay)
+			}
+		})
+	})
+}
+
+// followUpOf returns a follow-up of a running task, and the lease of that task.
+func followUpOf(m *rpctest.Member, running *pb.LeasedTask) (task.NewTask, task.LeaseRef) {
+	id, err := task.ParseID(running.GetId())
+	m.Check(err)
+	lease := task.LeaseRef{ID: id, Token: running.GetToken()}
+	followUp := task.NewTask{Queue: "mail"}
+	followUp.Follow(lease)
+	return followUp, lease
 }
