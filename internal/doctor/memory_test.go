@@ -89,8 +89,10 @@ func TestFullMarginGetsItsOwnAdvice(t *testing.T) {
 		s := &rowlockv1.MemoryStatus{UsedBytes: used, BudgetBytes: 100 << 20, ClusterBudgetBytes: 100 << 20}
 		d.memory(&member{status: &rowlockv1.GetStatusResponse{NodeId: "n1", Condition: &rowlockv1.Condition{Memory: s}}})
 		f := d.only(t)
-		if strings.Contains(fmt.Sprint(f), "even follow-ups") != want || strings.Contains(f.Mend, "queue pause") != want {
-			t.Errorf("%d bytes used: got %+v, want the margin to be mentioned: %v", used, f, want)
+		for _, phrase := range []string{"even follow-ups", "last stage", "queue pause"} {
+			if strings.Contains(f.Found+f.Mend, phrase) != want {
+				t.Errorf("%d bytes used: got %+v, want %q to be mentioned: %v", used, f, phrase, want)
+			}
 		}
 	}
 }
