@@ -240,8 +240,8 @@ func TestDoctorNamesTokensCreatedWithoutAuthentication(t *testing.T) {
 		for _, f := range all {
 			if strings.Contains(f.Found, "created without authentication") {
 				named = append(named, f.Subject)
-				if strings.Contains(f.Mend, "token rotate") && !strings.Contains(f.Mend, "--overlap 0") {
-					t.Errorf("the fix leaves the token valid: %s", f.Mend)
+				if strings.Contains(f.Fix, "token rotate") && !strings.Contains(f.Fix, "--overlap 0") {
+					t.Errorf("the fix leaves the token valid: %s", f.Fix)
 				}
 			}
 		}

@@ -82,7 +82,7 @@ func printFixes(w io.Writer, findings []doctor.Finding) {
 	same := map[doctor.Finding][]string{}
 	var order []doctor.Finding
 	for _, f := range findings {
-		if f.Mend == "" {
+		if f.Fix == "" {
 			continue
 		}
 		subject := f.Subject
@@ -93,7 +93,7 @@ func printFixes(w io.Writer, findings []doctor.Finding) {
 		same[f] = append(same[f], subject)
 	}
 	for _, f := range order {
-		fmt.Fprintf(w, "\n%s: %s: %s\n  fix: %s\n", f.Grade, findingTitle(f.Check, same[f]), render.Plain(f.Found), f.Mend)
+		fmt.Fprintf(w, "\n%s: %s: %s\n  fix: %s\n", f.Grade, findingTitle(f.Check, same[f]), render.Plain(f.Found), f.Fix)
 	}
 }
 

@@ -48,7 +48,7 @@ func TestDoctorSecurity(t *testing.T) {
 	expect := func(found map[string]doctor.Finding, grades map[string]doctor.Grade) {
 		t.Helper()
 		for check, want := range grades {
-			if f := found[check]; f.Grade != want || (want != doctor.Good && f.Mend == "") {
+			if f := found[check]; f.Grade != want || (want != doctor.Good && f.Fix == "") {
 				t.Errorf("%s: %+v, want %s", check, f, want)
 			}
 		}

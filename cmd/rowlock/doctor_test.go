@@ -47,8 +47,8 @@ func awaitFinding(t *testing.T, addr, cause, fix string, flags ...string) string
 	for end := time.Now().Add(waitTimeout); time.Now().Before(end); <-time.After(50 * time.Millisecond) {
 		list = findings(t, addr, flags...)
 		for _, f := range list {
-			if strings.Contains(f.Found, cause) && strings.Contains(f.Mend, fix) {
-				return f.Mend
+			if strings.Contains(f.Found, cause) && strings.Contains(f.Fix, fix) {
+				return f.Fix
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func awaitFinding(t *testing.T, addr, cause, fix string, flags ...string) string
 func expectOnlyFinding(t *testing.T, addr, cause, fix string, flags ...string) {
 	t.Helper()
 	list := findings(t, addr, append(flags, "--call-timeout", waitTimeout.String())...)
-	if len(list) != 1 || !strings.Contains(list[0].Found, cause) || !strings.Contains(list[0].Mend, fix) {
+	if len(list) != 1 || !strings.Contains(list[0].Found, cause) || !strings.Contains(list[0].Fix, fix) {
 		t.Errorf("want only the finding %q with the fix %q, got %+v", cause, fix, list)
 	}
 }
@@ -277,7 +277,7 @@ func TestDoctorReportsRefusedToken(t *testing.T) {
 		for _, f := range findings(t, both, "--token-file", named, flag) {
 			if f.Grade == doctor.Bad && !strings.Contains(f.Found, "not ready") {
 				causes = append(causes, f.Check)
-				if !strings.Contains(f.Mend, "bootstrap token") {
+				if !strings.Contains(f.Fix, "bootstrap token") {
 					t.Errorf("%s: got %+v, want the advice to use the bootstrap token", flag, f)
 				}
 			}
@@ -316,10 +316,10 @@ func TestFindingTitles(t *testing.T) {
 func TestSharedFixIsPrintedOnce(t *testing.T) {
 	var b strings.Builder
 	printFixes(&b, []doctor.Finding{
-		{Grade: doctor.Warning, Check: "backup", Subject: "n1", Found: "there is none", Mend: "set --backup-to"},
+		{Grade: doctor.Warning, Check: "backup", Subject: "n1", Found: "there is none", Fix: "set --backup-to"},
 		{Grade: doctor.Good, Check: "disk", Subject: "n1", Found: "half full"},
-		{Grade: doctor.Bad, Check: "disk", Subject: "n2", Found: "full", Mend: "make room"},
-		{Grade: doctor.Warning, Check: "backup", Subject: "n2", Found: "there is none", Mend: "set --backup-to"},
+		{Grade: doctor.Bad, Check: "disk", Subject: "n2", Found: "full", Fix: "make room"},
+		{Grade: doctor.Warning, Check: "backup", Subject: "n2", Found: "there is none", Fix: "set --backup-to"},
 	})
 	const want = "\nwarning: backup of n1, n2: there is none\n  fix: set --backup-to\n\nbad: disk of n2: full\n  fix: make room\n"
 	if b.String() != want {

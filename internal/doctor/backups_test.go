@@ -47,7 +47,7 @@ func TestBackupVerificationFindings(t *testing.T) {
 				t.Errorf("%s: got %+v, want grades %v and fix %q", name, d.Findings, c.want, c.fix)
 				break
 			}
-			fixes = append(fixes, f.Mend)
+			fixes = append(fixes, f.Fix)
 		}
 		if len(d.Findings) != len(c.want) || !strings.Contains(strings.Join(fixes, " "), c.fix) {
 			t.Errorf("%s: got %+v, want grades %v and fix %q", name, d.Findings, c.want, c.fix)
@@ -61,7 +61,7 @@ func TestForeignHistoryIsReported(t *testing.T) {
 		d := newDoctor()
 		d.members = []*member{gauges(nil), gauges(map[string]float64{name: 1, "rowlock_archive_failing": 1})}
 		d.backups()
-		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, "rowlock cluster new-id") {
+		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Fix, "rowlock cluster new-id") {
 			t.Errorf("%s: %+v", name, f)
 		}
 	}
@@ -72,7 +72,7 @@ func TestFailingBackupAdvice(t *testing.T) {
 	for damaged, fix := range map[bool]string{true: "verify --log", false: "credentials"} {
 		d := newDoctor()
 		d.reportBackupVerdict("backup", "group", &rowlockv1.BackupHealth{Unhealthy: true, Reason: "It failed.", Damaged: &damaged})
-		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, fix) {
+		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Fix, fix) {
 			t.Errorf("damaged=%t: got %+v, want a fix with %q", damaged, f, fix)
 		}
 	}

@@ -22,7 +22,7 @@ func TestAgreedTimeFindings(t *testing.T) {
 			},
 		}}
 		d.checkAgreedTime(m)
-		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, advice) {
+		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Fix, advice) {
 			t.Errorf("got %+v, want a bad finding with the advice %q", f, advice)
 		}
 		if got, want := m.otherProblems().String(), "cannot write /clock/log"; got != want {

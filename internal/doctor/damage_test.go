@@ -22,7 +22,7 @@ func TestDamageIsReportedOnceWithItsRemedy(t *testing.T) {
 		d := newDoctor()
 		d.checkDamage(m)
 		d.checkDegraded(t.Context(), nil, m)
-		if len(d.Findings) != 1 || d.Findings[0].Grade != grade || !strings.HasPrefix(d.Findings[0].Mend, "rebuild it") {
+		if len(d.Findings) != 1 || d.Findings[0].Grade != grade || !strings.HasPrefix(d.Findings[0].Fix, "rebuild it") {
 			t.Errorf("got %+v, want one finding of grade %v", d.Findings, grade)
 		}
 	}

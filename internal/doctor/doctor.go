@@ -198,7 +198,7 @@ type Finding struct {
 	Check   string `json:"check"`          // the name of the check, such as dns, port, tls or clock
 	Subject string `json:"subject"`        // the checked address, member or file
 	Found   string `json:"found"`          // what the check found
-	Mend    string `json:"mend,omitempty"` // the suggested remedy, if there is one
+	Fix     string `json:"mend,omitempty"` // the suggested remedy, if there is one
 }
 
 // Report collects findings in the order of the checks.
@@ -211,7 +211,7 @@ func (r *Report) add(grade Grade, check, subject, fix, format string, args ...an
 		Check:   check,
 		Subject: subject,
 		Found:   fmt.Sprintf(format, args...),
-		Mend:    fix,
+		Fix:     fix,
 	})
 }
 

@@ -40,7 +40,7 @@ func (d *Doctor) only(t *testing.T) Finding {
 		t.Fatalf("got findings %+v, want exactly one", d.Findings)
 	}
 	f := d.Findings[0]
-	if (f.Grade == Good) != (f.Mend == "") {
+	if (f.Grade == Good) != (f.Fix == "") {
 		t.Errorf("%+v: want a fix if and only if the grade is not Good", f)
 	}
 	return f
@@ -124,7 +124,7 @@ func TestRemovedMemberIsNoSignOfAnElection(t *testing.T) {
 	d.listedMembers = voters(true, true)
 	d.compareMembers()
 	for _, f := range d.Findings {
-		if strings.Contains(f.Mend, "election") || strings.Contains(f.Mend, "missing members") {
+		if strings.Contains(f.Fix, "election") || strings.Contains(f.Fix, "missing members") {
 			t.Errorf("got %+v, want no advice about an election or missing members", f)
 		}
 	}
@@ -180,7 +180,7 @@ func TestDataDirCheck(t *testing.T) {
 	d = newDoctor()
 	d.DataDir = filepath.Join(dir, "missing")
 	d.dataDir()
-	if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, "--data-dir") {
+	if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Fix, "--data-dir") {
 		t.Errorf("a missing directory: %+v", f)
 	}
 }
@@ -198,7 +198,7 @@ func TestDataDirOwner(t *testing.T) {
 	for user, want := range map[int]Grade{0: Good, owner: Good, owner + 1: Warning} {
 		d := newDoctor()
 		d.permissions(dir, user)
-		if f := d.only(t); f.Grade != want || want == Warning && !strings.HasSuffix(f.Mend, "chown -R USER: "+dir) {
+		if f := d.only(t); f.Grade != want || want == Warning && !strings.HasSuffix(f.Fix, "chown -R USER: "+dir) {
 			t.Errorf("as user %d: got %+v, want %s", user, f, want)
 		}
 	}
@@ -225,7 +225,7 @@ func TestRejectedTokenIsReported(t *testing.T) {
 			d.Credentials = client.Token(func() (string, error) { return token, nil }, true)
 		}
 		d.Examine(t.Context())
-		if f := d.Findings[len(d.Findings)-1]; d.Count(Bad) != 1 || f.Check != "token" || !strings.Contains(f.Mend, fix) {
+		if f := d.Findings[len(d.Findings)-1]; d.Count(Bad) != 1 || f.Check != "token" || !strings.Contains(f.Fix, fix) {
 			t.Errorf("with the token %q: %+v", token, d.Findings)
 		}
 	}

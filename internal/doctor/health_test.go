@@ -24,7 +24,7 @@ func TestOutageOfOneQueueHidesNoScheduleOfAnother(t *testing.T) {
 	if want := []string{"customer-000", "orders", "payroll", "customer-001"}; len(got) != maxNamed+1 || !slices.Equal(got[:len(want)], want) {
 		t.Fatalf("got findings for %q, want %d that start with %q", got, maxNamed+1, want)
 	}
-	if got, want := d.Findings[2].Mend, "see its runs in queue pay: rowlock schedule get payroll"; got != want {
+	if got, want := d.Findings[2].Fix, "see its runs in queue pay: rowlock schedule get payroll"; got != want {
 		t.Errorf("the advice is %q, want %q", got, want)
 	}
 	if got, want := d.Findings[maxNamed].Found, "182 more are unhealthy"; got != want {

@@ -18,7 +18,7 @@ func TestEveryLimitIsReported(t *testing.T) {
 		if got := limitFindings(t, u, u.Max/2, time.Second); len(got) != 0 {
 			t.Errorf("%s, half used: %+v", u.Name, got)
 		}
-		if got := limitFindings(t, u, u.Max*9/10, time.Second); len(got) != 1 || got[0].Mend != limitAdvices[u.Name].fix {
+		if got := limitFindings(t, u, u.Max*9/10, time.Second); len(got) != 1 || got[0].Fix != limitAdvices[u.Name].fix {
 			t.Errorf("%s, nearly reached: %+v", u.Name, got)
 		}
 		if got := limitFindings(t, u, u.Max, 365*24*time.Hour); (len(got) == 0) != u.Evicts {

@@ -21,7 +21,7 @@ func TestUnknownMemoryLimitIsReported(t *testing.T) {
 	// Another member's budget does not protect a member that may be smaller.
 	for _, clusterBudget := range []uint64{0, 1 << 30} {
 		f := examine(&rowlockv1.MemoryStatus{UsedBytes: 1, ClusterBudgetBytes: clusterBudget}).only(t)
-		if f.Grade != Warning || !strings.Contains(f.Mend, "--memory-limit") {
+		if f.Grade != Warning || !strings.Contains(f.Fix, "--memory-limit") {
 			t.Errorf("cluster budget %d: got %+v, want a warning that names --memory-limit", clusterBudget, f)
 		}
 	}
@@ -57,7 +57,7 @@ rowlock_memory_last_cut_timestamp_seconds{queue="repaired"} %d
 	d.Now = func() time.Time { return now }
 	d.members = []*member{{}, {metrics: families}, {metrics: families}}
 	d.cutErrors()
-	if f := d.only(t); f.Grade != Warning || !strings.Contains(f.Mend, "--queue orders") {
+	if f := d.only(t); f.Grade != Warning || !strings.Contains(f.Fix, "--queue orders") {
 		t.Errorf("got %+v, want a warning about the queue orders", f)
 	}
 }
@@ -77,7 +77,7 @@ rowlock_memory_largest_queue_bytes{queue="reports"} %d
 		status := &rowlockv1.GetStatusResponse{NodeId: "n1", Condition: &rowlockv1.Condition{Memory: s}}
 		d := newDoctor()
 		d.memory(&member{status: status, metrics: families})
-		if f := d.only(t); strings.Contains(f.Mend, "purge reports") != want {
+		if f := d.only(t); strings.Contains(f.Fix, "purge reports") != want {
 			t.Errorf("the largest queue needs %d bytes: got %+v, want advice to purge it: %v", largest, f, want)
 		}
 	}
@@ -90,7 +90,7 @@ func TestFullMarginGetsItsOwnAdvice(t *testing.T) {
 		d.memory(&member{status: &rowlockv1.GetStatusResponse{NodeId: "n1", Condition: &rowlockv1.Condition{Memory: s}}})
 		f := d.only(t)
 		for _, phrase := range []string{"even follow-ups", "last stage", "queue pause"} {
-			if strings.Contains(f.Found+f.Mend, phrase) != want {
+			if strings.Contains(f.Found+f.Fix, phrase) != want {
 				t.Errorf("%d bytes used: got %+v, want %q to be mentioned: %v", used, f, phrase, want)
 			}
 		}

@@ -19,7 +19,7 @@ func TestFullAndOversizedQuotasAreReported(t *testing.T) {
 	}
 	var got []string
 	for _, f := range d.Findings {
-		_, command, _ := strings.Cut(f.Mend, ": ")
+		_, command, _ := strings.Cut(f.Fix, ": ")
 		got = append(got, command)
 	}
 	if want := []string{"rowlock quota set 'full.*' --max-queues N", "rowlock quota set 'large.*' --max-memory N"}; !slices.Equal(got, want) {

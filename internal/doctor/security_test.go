@@ -44,7 +44,7 @@ func TestEncryptionAndAccessGrades(t *testing.T) {
 			t.Errorf("%s: got %+v, want %s and %s", c.name, d.Findings, c.encryption, c.access)
 		}
 		for _, f := range d.Findings {
-			if (f.Grade == Good) != (f.Mend == "") {
+			if (f.Grade == Good) != (f.Fix == "") {
 				t.Errorf("%s: %+v: want a fix if and only if the grade is not Good", c.name, f)
 			}
 		}
@@ -93,7 +93,7 @@ func TestTokenFindings(t *testing.T) {
 		d.checkToken(&rowlockv1.Token{Name: "x", Grants: []*rowlockv1.Grant{{Role: c.role, Queues: c.queues}}, Secrets: []*rowlockv1.TokenSecret{secret}})
 		ok := len(d.Findings) == len(c.want)
 		for i := 0; ok && i < len(c.want); i++ {
-			ok = strings.Contains(d.Findings[i].Found, c.want[i]) && strings.Contains(d.Findings[i].Mend, "rowlock token ")
+			ok = strings.Contains(d.Findings[i].Found, c.want[i]) && strings.Contains(d.Findings[i].Fix, "rowlock token ")
 		}
 		if !ok {
 			t.Errorf("%s: %+v, want %q", c.name, d.Findings, c.want)
@@ -160,10 +160,10 @@ func TestLeaksInWorldReadableFiles(t *testing.T) {
 			d.tokenNames, d.Search = map[string]string{"abcdefghij": "billing"}, []string{filepath.Dir(path)}
 			d.leaks()
 			f := d.only(t)
-			if leaks := want != "" && Exposed(path) != ""; leaks != (f.Grade == Bad) || (leaks && !strings.Contains(f.Mend, want)) {
+			if leaks := want != "" && Exposed(path) != ""; leaks != (f.Grade == Bad) || (leaks && !strings.Contains(f.Fix, want)) {
 				t.Errorf("%q with mode %o: %+v", text, mode, f)
 			}
-			if strings.Contains(f.Found+f.Mend, token) {
+			if strings.Contains(f.Found+f.Fix, token) {
 				t.Errorf("the finding contains the token: %+v", f)
 			}
 		}

@@ -25,7 +25,7 @@ func TestComparisonAsksForATokenOnlyAfterARefusal(t *testing.T) {
 		c.prepare(d)
 
 		d.compareSettings()
-		if f := d.only(t); f.Grade != Unknown || strings.Contains(f.Mend, "token") != c.wantToken {
+		if f := d.only(t); f.Grade != Unknown || strings.Contains(f.Fix, "token") != c.wantToken {
 			t.Errorf("%s: got %+v, want unknown settings; advice to use a token: %t", c.name, f, c.wantToken)
 		}
 	}
@@ -37,7 +37,7 @@ func TestDiscoveryAsksForATokenOnlyAfterARefusal(t *testing.T) {
 		d.tokenRefusedAt = refused
 
 		d.probeOtherMembers(t.Context())
-		if f := d.only(t); strings.Contains(f.Mend, "token") != (refused != nil) {
+		if f := d.only(t); strings.Contains(f.Fix, "token") != (refused != nil) {
 			t.Errorf("refused at %v: got %+v", refused, f)
 		}
 	}

@@ -16,7 +16,7 @@ func TestClusterBelowMinLevelIsReported(t *testing.T) {
 
 	d := newDoctor()
 	d.checkVersion(&member{status: &rowlockv1.GetStatusResponse{FeatureLevel: protocol.MinLevel - 1, SupportedLevel: protocol.MinLevel}})
-	if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, "upgrade all servers") {
+	if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Fix, "upgrade all servers") {
 		t.Errorf("got %+v, want the advice to upgrade", f)
 	}
 }

@@ -41,7 +41,7 @@ type checkFinding struct {
 	Part  string   `json:"part"`
 	Tasks []string `json:"tasks,omitempty"`
 	Text  string   `json:"text"`
-	Mend  string   `json:"mend"`
+	Fix   string   `json:"mend"`
 }
 
 // Suggested fixes for findings.
@@ -151,7 +151,7 @@ func checkMember(ctx context.Context, p *cli.Program, id string, s rowlockv1.Mai
 			if f.GetGrave() {
 				fix = fixMember
 			}
-			r.Findings = append(r.Findings, checkFinding{File: f.GetFile(), Part: f.GetPart(), Tasks: f.GetTaskIds(), Text: f.GetText(), Mend: fix})
+			r.Findings = append(r.Findings, checkFinding{File: f.GetFile(), Part: f.GetPart(), Tasks: f.GetTaskIds(), Text: f.GetText(), Fix: fix})
 		}
 		if sum := m.GetSummary(); sum != nil {
 			r.Member = sum.GetMember()
@@ -177,7 +177,7 @@ func adviseOnlyCopy(all []*checkResult) {
 		return
 	}
 	for i := range copies[0].Findings {
-		copies[0].Findings[i].Mend = fixOnlyCopy
+		copies[0].Findings[i].Fix = fixOnlyCopy
 	}
 }
 
@@ -192,7 +192,7 @@ func compareHashes(all []*checkResult) {
 					a.Findings = append(a.Findings, checkFinding{
 						File: "memory", Part: "state hash",
 						Text: fmt.Sprintf("after entry %d this member's state has the hash %s, and %s's has %s", index, hash, b.Member, other),
-						Mend: "compare with a third member to find the diverged one, and rebuild it: " +
+						Fix: "compare with a third member to find the diverged one, and rebuild it: " +
 							"rowlock cluster rebuild --data-dir DIR",
 					})
 					break
@@ -209,7 +209,7 @@ func printChecks(p *cli.Program, out *cli.Output, all []*checkResult) error {
 	for _, r := range all {
 		total += r.Total
 		if first == "" && len(r.Findings) > 0 {
-			first = r.Findings[0].Mend
+			first = r.Findings[0].Fix
 		}
 	}
 	err := out.Print(all, func(t *render.Table) {
@@ -268,9 +268,9 @@ func checkStopped(ctx context.Context, p *cli.Program, dataDir string) (*checkRe
 	}
 	for i := range report.Findings {
 		f := &report.Findings[i]
-		x := checkFinding{File: f.File, Part: f.Part, Text: f.Text, Mend: fmt.Sprintf(fixStoppedMember, advice.ShellWord(dataDir))}
+		x := checkFinding{File: f.File, Part: f.Part, Text: f.Text, Fix: fmt.Sprintf(fixStoppedMember, advice.ShellWord(dataDir))}
 		if f.Part == store.PartReplay && panicked != nil {
-			x.Mend = setaside.Remedy
+			x.Fix = setaside.Remedy
 		}
 		for _, id := range f.Tasks {
 			x.Tasks = append(x.Tasks, id.String())
