@@ -114,7 +114,11 @@ func FuzzPosition(f *testing.F) {
 }
 
 func FuzzIdentity(f *testing.F) {
-	f.Add([]byte(`{"format":1,"node_id":"a","incarnation":"b","cluster_id":"c"}`))
+	seed, err := encodeIdentity(Identity{NodeID: "a", Incarnation: "b", ClusterID: "c"})
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(seed)
 	f.Add([]byte("{}"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		id, err := decodeIdentity(b)

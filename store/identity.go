@@ -27,7 +27,7 @@ type Identity struct {
 type identityFile struct {
 	Format int `json:"format"`
 	Identity
-	Checksum string `json:"checksum,omitempty"` // absent in files from older versions
+	Checksum string `json:"checksum"`
 }
 
 // checksum returns the checksum of id. Without it, a damaged ID would look like the valid identity
@@ -155,7 +155,7 @@ func decodeIdentity(b []byte) (Identity, error) {
 	if f.NodeID == "" || f.Incarnation == "" {
 		return Identity{}, fmt.Errorf("%w: identity without node_id or incarnation", ErrCorrupt)
 	}
-	if f.Checksum != "" && f.Checksum != f.Identity.checksum() {
+	if f.Checksum != f.Identity.checksum() {
 		return Identity{}, fmt.Errorf("%w: identity: checksum doesn't match", ErrCorrupt)
 	}
 	return f.Identity, nil

@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -29,19 +30,26 @@ func TestIdentityRoundTrip(t *testing.T) {
 }
 
 func TestDamagedIdentity(t *testing.T) {
+	encoded, err := encodeIdentity(Identity{NodeID: "n4", Incarnation: "1"})
+	must(t, err)
+	valid := string(encoded)
+	ofAnother := strings.Replace(valid, `"n4"`, `"n0"`, 1)
+	incomplete := fmt.Sprintf(`{"format":1,"node_id":"a","incarnation":"","checksum":%q}`, Identity{NodeID: "a"}.checksum())
+
 	for text, want := range map[string]error{
-		"":  ErrCorrupt,
-		"{": ErrCorrupt,
-		`{"format":1,"node_id":"a","incarnation":""}`:                        ErrCorrupt,
-		`{"format":1,"node_id":"a","incarnation":"1"} x`:                     ErrCorrupt,
-		`{"format":1,"node_id":"a","incarnation":"1","checksum":"00000000"}`: ErrCorrupt,
-		`{"format":2,"node_id":"a","incarnation":"1"}`:                       ErrFormat,
-		`{"format":1,"node_id":"a","incarnation":"1"}` + spaces(maxIdentity): ErrCorrupt,
+		"":                          ErrCorrupt,
+		"{":                         ErrCorrupt,
+		incomplete:                  ErrCorrupt,
+		valid + " x":                ErrCorrupt,
+		valid + spaces(maxIdentity): ErrCorrupt,
+		ofAnother:                   ErrCorrupt,
+		strings.Replace(ofAnother, `"checksum"`, `"checksul"`, 1): ErrCorrupt,
+		`{"format":2,"node_id":"a","incarnation":"1"}`:            ErrFormat,
 	} {
 		dir := t.TempDir()
 		must(t, os.WriteFile(Dir(dir).Identity(), []byte(text), 0o600))
 		if _, _, err := LoadIdentity(dir); !errors.Is(err, want) {
-			t.Errorf("%.40q: %v, want %v", text, err, want)
+			t.Errorf("%.200q: %v, want %v", text, err, want)
 		}
 	}
 }
