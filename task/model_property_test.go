@@ -106,6 +106,13 @@ func (g *group) entry(t *rapid.T) {
 		commands = append(commands, r.command(true))
 	}
 	g.apply(t, rapid.SampledFrom(terms).Draw(t, "entry's term"), commands...)
+
+	// The model does not predict what retention drops, and must know it before the next entry.
+	for _, q := range g.model.allQueues() {
+		if got, ok := g.replicas[0].machine.View().Queue(q.Name); ok {
+			g.model.followRetention(t, q, got.History.First)
+		}
+	}
 }
 
 // TestModel drives the machine and the model with random commands. The machine never saves anything.

@@ -186,6 +186,9 @@ func goDuration(d task.Duration) time.Duration { return time.Duration(d) * time.
 // the history is too long, and a full block must be dropped when it expires.
 func (m *model) followRetention(t reporter, q *modelQueue, first uint64) {
 	t.Helper()
+	if first < q.History.First {
+		t.Fatalf("queue %s: the watermark went back from %d to %d", q.Name, q.History.First, first)
+	}
 	if m.suspended() && first != q.History.First {
 		t.Fatalf("queue %s: history was dropped while the cluster is suspended", q.Name)
 	}

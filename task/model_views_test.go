@@ -188,9 +188,6 @@ func compareQueues(t reporter, r *replica, m *model) {
 		if !ok {
 			t.Fatalf("queue %s is lost", q.Name)
 		}
-		if got.History.First < q.History.First {
-			t.Fatalf("queue %s: the watermark went back from %d to %d", q.Name, q.History.First, got.History.First)
-		}
 		m.followRetention(t, q, got.History.First)
 		want := m.queueView(q)
 		want.History.Bytes = got.History.Bytes
